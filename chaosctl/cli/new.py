@@ -22,6 +22,7 @@ from chaosctl.support.text import safe_name, shell_argument
 
 USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes
+  chaosctl new election                three nodes that elect a leader
   chaosctl new application             an API on PostgreSQL, with a scenario
   chaosctl new pattern                 a protocol that runs in simulation
   chaosctl new my-test --pattern raft  an experiment for a built-in pattern"""
@@ -43,7 +44,7 @@ def new(
 ) -> None:
     """Write a program or an experiment to start from.
 
-    NAME is service, application or pattern. Each is a small program with a bug, and an experiment that finds it.
+    NAME is service, election, application or pattern: a small program with a bug, and an experiment that finds it.
     Beside a Compose file, application writes an experiment for that project.
     With --pattern, NAME is the name of a new experiment for a built-in pattern. chaosctl does not overwrite a file.
 

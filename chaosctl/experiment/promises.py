@@ -40,6 +40,8 @@ PROMISES = {
     "at-least-once": Promise("messages may come twice", ("queue",)),
     "no-fsync": Promise("a power cut may lose data"),
     "no-durability": Promise("a crash may lose data"),
+    "stale-leader": Promise("an isolated leader may keep its claim, as in Raft without check-quorum"),
+    "no-failover": Promise("no node needs to take over from a failed leader"),
 }
 
 
@@ -65,6 +67,16 @@ def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]
             return ("total-queue", "single-delivery")
         case _:
             return DEFAULT_CHECKS.get(workload, ())
+
+
+def election_checks(promises: Collection[str], *, has_terms: bool, awaits_takeover: bool) -> list[str]:
+    """Return the checks for a service that tells who leads."""
+    checks = ["election-safety", "terms-grow"] if has_terms else []
+    if awaits_takeover and "no-failover" not in promises:
+        checks.append("leader-replaced")
+    if "stale-leader" not in promises:
+        checks.append("leader-steps-down")
+    return [*checks, "leader-in-the-end"]
 
 
 def why_it_forgets(name: str, kind: str | None, options: Mapping[str, object]) -> str | None:

@@ -153,6 +153,14 @@ EXAMPLES = {
         "  The fix:       majority.toml starts the store with --majority.\n"
         "  Test the fix:  chaosctl run majority.toml",
     ),
+    "election": Example(
+        "election",
+        ("elect.py", "election.toml", "check-quorum.toml"),
+        "In this election, a leader that is isolated never steps down.\n"
+        "  Find the bug:  chaosctl run election.toml\n"
+        "  The fix:       check-quorum.toml starts the nodes with --check-quorum.\n"
+        "  Test the fix:  chaosctl run check-quorum.toml",
+    ),
     "application": Example(
         "tickets",
         ("tickets.py", "scenario.py", "tickets.toml", "locked.toml"),

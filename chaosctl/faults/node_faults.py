@@ -68,7 +68,8 @@ class Crash(NodeFault):
     restart_after: DurationRange | None = None
     """Time until the restart. Default: when the fault ends."""
     until: Literal["takeover"] | None = None
-    """In a trial: the replica that sends the message in `when` stays down until another one takes over."""
+    """In a trial: the replica that sends the message in `when` stays down until another one takes over.
+    With `stepwise` and `target = "leader"`: the same for the leader. `duration` then counts from the takeover."""
     disk: DiskAfterCrash = "keep"
     """`lose-unsynced`: a power cut, which only synced writes survive. Patterns lose the others in every crash.
     `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
@@ -138,7 +139,8 @@ class Pause(NodeFault):
 
     kind: Literal["pause"] = "pause"
     until: Literal["takeover"] | None = None
-    """In a trial: the replica that sends the message in `when` stays paused until another one takes over."""
+    """In a trial: the replica that sends the message in `when` stays paused until another one takes over.
+    With `stepwise` and `target = "leader"`: the same for the leader. `duration` then counts from the takeover."""
     race: Race | None = None
     """With `until`: the new leader also gets a second request, as in a `delay`, before the old one goes on."""
     other_request: str | None = Field(None, alias="with")

@@ -75,6 +75,9 @@ class Partition(Fault):
     """With `one-way`: senders whose messages are lost. With `link`: one end."""
     dest: TargetField | None = Field(None, alias="to")
     """With `one-way`: receivers that miss them. With `link`: the other end."""
+    until: Literal["takeover"] | None = None
+    """With `stepwise`, `shape = "isolate"` and `target = "leader"`: it lasts until another node leads and the old
+    leader has stepped down. It then goes on for as long again, or for `duration` if that is longer."""
 
     @model_validator(mode="after")
     def _check_one_shape(self) -> Self:

@@ -21,7 +21,7 @@ from itertools import count
 from typing import Any, cast
 
 from chaosctl.analysis.history.records import EventRow, FaultPhase, FaultRow
-from chaosctl.experiment.model import FaultTable, When
+from chaosctl.experiment.model import TAKEOVER, FaultTable, When
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.effect import Effect
@@ -261,6 +261,8 @@ class Schedule:
         if occurrence.fired_by and fault.when and (awaited := fault.when.message or fault.when.event):
             # The diagram shows the exchange in which the trigger fired. A point has an event of its own for that.
             occurrence.details |= {"fired_by": [occurrence.fired_by, awaited]}
+        if fault.is_failover() and not fault.when:
+            occurrence.details |= {"until": TAKEOVER}
         self._log(
             planned,
             occurrence.number,

@@ -51,10 +51,10 @@ def fields_of(event: Event) -> dict[str, Any]:
 # A real service, such as etcd, emits no events. Its adapter polls it, and reports what it sees under these names.
 
 LEADER_SILENT = "leader_silent"
-"""A leading server stopped answering chaosctl's polls for its role."""
+"""A server stopped answering chaosctl's polls for its role."""
 
 LEADER_CONFIRMED = "leader_confirmed"
-"""After `LEADER_SILENT`, the server answered again and said that it still leads."""
+"""After `LEADER_SILENT`, the server answered again. If its role has changed, the event for that comes first."""
 
 TERMINATED = "terminated"
 """A service has ended after SIGTERM."""

@@ -157,6 +157,10 @@ def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) 
     """Return the narrowest promise under which a failed check might pass."""
     if check_name == "single-delivery":  # A message came twice.
         return "at-least-once"
+    if check_name == "leader-steps-down":
+        return "stale-leader"
+    if check_name == "leader-replaced":
+        return "no-failover"
 
     visibility = visibility_of(recording)
     is_about_reads = check_name in CHECKS_OF_READS

@@ -98,6 +98,8 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
         notes.append(_availability_note(run))
     if name == "longest-unavailability":
         notes.append(_outage_note(run, threshold))
+    if (overall := overall_value(run, name)) and (precision_s := overall.extra.get("precision_s")):
+        notes.append(f"polled, with a precision of {precision_s:.2g} s")
 
     value = (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
     note = _with_warning(run, name, join_nonempty("; ", *notes))

@@ -25,9 +25,12 @@ from chaosctl.analysis.history.event_types.runner import (
     UnreadTraffic,
 )
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
+from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.reports.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
@@ -37,7 +40,7 @@ class StepRow(NamedTuple):
 
     fault: str
     at: str
-    clients: str
+    effect: str
     recovery: str
 
 
@@ -48,7 +51,9 @@ CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
 "failed" operation had no effect, and of an "indeterminate" one the client cannot know that.
 """
 
-HEADINGS = StepRow("fault", "at", "clients saw", "afterwards")
+
+def step_headings(recording: Recording) -> StepRow:
+    return StepRow("fault", "at", "clients saw" if recording.info.has_clients else "election", "afterwards")
 
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
@@ -67,12 +72,28 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         if step_end is None or fault.row.name in ineffective:
             continue
         calls = [call for call in demand.calls if fault.start_ns <= demand.attributed_time_ns(call) < step_end.time]
+        leaders = _leaders_text(recording, fault, step_end.time)
         yield StepRow(
             fault=printable(fault.row.name),
             at=f"{fault.start_ns / NS_PER_S:.1f} s",
-            clients=_results_text(calls),
+            effect=join_nonempty("; ", _results_text(calls) if recording.info.has_clients else "", leaders),
             recovery=_recovery_text(step_end, fault.end_ns, unreadable_ns),
         )
+
+
+def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
+    """Say who took over and whether leaders overlapped. Beside the results of clients, only for a failed leader."""
+    failure = next((failure for failure in leader_failures(recording) if failure.fault.row == fault.row), None)
+    if recording.info.has_clients and not failure:
+        return ""
+    new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
+    if successor := failure.successor if failure else next(new_terms, None):
+        text = f"{successor.node} led after {max(0, successor.start_ns - fault.start_ns) / NS_PER_S:.1f} s"
+    else:
+        text = "no new leader"
+    overlaps = [each for each in overlaps_of(recording) if fault.start_ns <= each.start_ns <= until_ns]
+    dual_ns = sum(overlap.end_ns - overlap.start_ns for overlap in overlaps)
+    return printable(f"{text}, two leaders for {dual_ns / NS_PER_S:.1f} s" if overlaps else text)
 
 
 def _recovery_text(step_end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:
@@ -133,6 +154,9 @@ def _client_result(call: Call) -> str:
 def untested_notes(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults, operations or traffic were left out."""
     yield from _load_notes(recording)
+    if not recording.info.has_terms:
+        advice = 'If the leader tells its term, add answer = "term" to `leader`.'
+        yield f"Not checked: election-safety and terms-grow, which need terms. {advice}"
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)

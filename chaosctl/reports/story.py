@@ -17,6 +17,7 @@ import msgspec
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import overlaps_of
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.analysis.verdict.overload import describe_overloads
 from chaosctl.analysis.verdict.result import in_report_order
@@ -31,11 +32,13 @@ from chaosctl.reports.formatting import (
     format_bounds,
     format_rounded,
     join_nonempty,
+    span_text,
 )
 from chaosctl.reports.highlights import Highlight, highlights_of
-from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
+from chaosctl.reports.steps import StepRow, step_headings, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, time_share_words, unit_of
 from chaosctl.support.text import plural, printable
+from chaosctl.support.units import NS_PER_S
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
@@ -89,7 +92,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
         description="" if is_counterexample else printable(first_paragraph(run.experiment.description)),
-        steps=(HEADINGS, *steps) if steps else (),
+        steps=(step_headings(run.recording), *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
         metrics=() if is_counterexample else tuple(highlights_of(run)),
         next_command=_next_command(run, report_options),
@@ -130,6 +133,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
             yield from _why_unknown(verdict)
         case _:
             yield _pass_summary(verdict)
+            yield from _allowed_overlap(run)
     overload = describe_overloads(run.recording)
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):
@@ -211,6 +215,15 @@ def _pass_summary(verdict: VerdictDocument) -> str:
         met = sum(threshold.result == "pass" for threshold in thresholds)
         sentences.append(f"{met} of {len(thresholds)} {plural(len(thresholds), 'threshold')} met.")
     return " ".join(sentences)
+
+
+def _allowed_overlap(run: StoredRun) -> Iterator[str]:
+    """Point out that a service which passed had two leaders, because only its owner knows whether that does harm."""
+    expect = run.experiment.expect
+    is_limited = any(threshold.metric == "dual-leader-time" for threshold in expect.thresholds)
+    if "leader-steps-down" in expect.checks and not is_limited and (overlaps := overlaps_of(run.recording)):
+        longest = span_text(max(end_ns - start_ns for start_ns, end_ns, _ in overlaps) / NS_PER_S)
+        yield f"But two nodes claimed to lead for up to {longest}. To forbid that, set a threshold on dual-leader-time."
 
 
 def _tested_text(run: StoredRun) -> str:

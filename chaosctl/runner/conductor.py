@@ -6,6 +6,7 @@
     run_load_and_faults   clients send the workload while faults begin and end
     run_grace_period      the workload goes on without faults
     wait_for_reads        if reads still fail, wait until they succeed
+    wait_for_end_state    if a check still misses something, such as a leader, wait until it comes
     send_final_reads      let the system settle, then send the final reads
     wait_for_writes       wait until all other operations succeed again
 
@@ -16,6 +17,9 @@ The conductor only acts and records. The verdict is derived from the recording a
 
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
+from chaosctl.analysis.verdict.decide import end_state_checks, run_check
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.listener import NodeListener
@@ -33,6 +37,8 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 FLUSH_INTERVAL_NS = 100 * NS_PER_MS
 """Bounds how much of the recording is lost if chaosctl is killed."""
+
+END_STATE_POLL_NS = 500 * NS_PER_MS
 
 
 @dataclass(kw_only=True)
@@ -108,6 +114,27 @@ class Conductor:
             recovery = self.deployment.recovery
             await recovery.wait_until_recovered(recovery.wait_for_reads)
         if self.clock.now_ns() > start_ns:
+            self.grace_end_ns = self.clock.now_ns()
+
+    async def wait_for_end_state(self) -> None:
+        """Extend the grace period, by at most `recovery_timeout`, while a check of the state at its end is overdue.
+
+        A pattern needs no such wait, because its grace period follows from its timeouts.
+        """
+        recovery = self.deployment.recovery
+        expect = self.plan.experiment.expect
+        info = self.plan.describe_run(self.load_end_ns, self.grace_end_ns, is_simulated=False)
+        checks = end_state_checks([*expect.checks, *expect.violates]) if info.recovery_timeout_ns else {}
+        deadline_ns = self.clock.now_ns() + info.recovery_timeout_ns
+        while checks and not (recovery.has_timed_out or self.members.has_lost_node):
+            recording = self.journal.recorder.recording(replace(info, end_ns=self.grace_end_ns))
+            recording.complete = True
+            if not any(run_check(name, check, recording).overdue for name, check in checks.items()):
+                return
+            if self.clock.now_ns() >= deadline_ns:
+                recovery.has_timed_out = True
+                return
+            await self.clock.sleep(END_STATE_POLL_NS)
             self.grace_end_ns = self.clock.now_ns()
 
     async def send_final_reads(self) -> None:

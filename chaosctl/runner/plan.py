@@ -9,7 +9,7 @@ runner, the checks and the reports use the same values. Several properties give 
 
 from dataclasses import dataclass, replace
 
-from msgspec.structs import asdict
+from msgspec import structs
 
 from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.analysis.history.recording import RunInfo
@@ -112,7 +112,7 @@ class Plan:
             regions={region: tuple(nodes) for region, nodes in experiment.network.regions.items()},
             options=dict(experiment.system.options),
             workload=subject.workload_kind,
-            workload_options=asdict(self.workload.options),
+            workload_options=structs.asdict(self.workload.options),
             quorum=None,
             leader_event=leader_event,
             stepped_down_event=stepped_down_event,
@@ -137,7 +137,10 @@ class Plan:
             timeout_advice=subject.timeouts.advice,
             timeout_warning=subject.timeouts.warning,
         )
-        return subject.describe(info, self.workload)
+        info = subject.describe(info, self.workload)
+        return (
+            info if info.knows_timeouts else structs.replace(info, recovery_timeout_ns=to_ns(self.recovery_timeout_s))
+        )
 
 
 def make_plan(experiment: Experiment, seed: int) -> Plan:

@@ -205,11 +205,14 @@ def test_no_exemption_is_unused():
     assert set(NOT_RUN) <= {command.text for page in ALL_PAGES for command in find_commands(page)}
 
 
-@pytest.mark.parametrize("page", [ROOT / "README.md", DOCS / "your-service.md"], ids=lambda page: page.name)
-def test_the_service_is_shown_as_it_is(page):
+@pytest.mark.parametrize(
+    ("page", "name"),
+    [(ROOT / "README.md", "kvd"), (DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
+)
+def test_the_service_is_shown_as_it_is(page, name):
     blocks = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
     shown = next(block for block in blocks if "[system.service]" in block)
-    assert shown in (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
+    assert shown in (ROOT / "examples" / name / f"{name}.toml").read_text("utf-8")
 
 
 def test_github_workflow_is_valid():

@@ -25,6 +25,8 @@ CHECKS: dict[str, str] = {
     "leader-completeness": "chaosctl.analysis.checks.consensus.logs:LeaderCompleteness",
     "one-effective-leader": "chaosctl.analysis.checks.consensus.old_leaders:OneEffectiveLeader",
     "leader-in-the-end": "chaosctl.analysis.checks.consensus.elections:LeaderInTheEnd",
+    "leader-replaced": "chaosctl.analysis.checks.consensus.takeovers:LeaderReplaced",
+    "leader-steps-down": "chaosctl.analysis.checks.consensus.takeovers:LeaderStepsDown",
     "leader-agreed": "chaosctl.analysis.checks.consensus.elections:LeaderAgreed",
     "minority-silent": "chaosctl.analysis.checks.consistency.minorities:MinoritySilent",
     # Consensus.

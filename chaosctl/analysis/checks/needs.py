@@ -89,6 +89,15 @@ class KnownQuorum:
         return not_applicable(recording, "The pattern declares no quorum.")
 
 
+class Terms:
+    """The nodes tell in which term they lead."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if recording.info.has_terms:
+            return None
+        return not_applicable(recording, "The `leader` request has no `answer` that gives the term.")
+
+
 class CompleteRun:
     """The run was not cut short. A check that fails because something is absent needs this."""
 

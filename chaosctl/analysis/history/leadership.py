@@ -5,10 +5,13 @@ for that event (`RunInfo.leader_event`). These are the nodes' own beliefs, so se
 
 Such an event is a *claim*. If n1 claims at 1 s, n2 claims at 3 s, and n1 steps down at 4 s, then `leader_changes` gives
 the claims of {}, {n1}, {n1, n2} and {n2}. `terms_of` turns these into two terms, which overlap for a second.
+
+A real program reports nothing, so chaosctl *polls* it. Each change then happened at some time since the poll before,
+and its event has the length of that time as `within_ns`.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
@@ -19,9 +22,11 @@ from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.events import EventName, event_rows, node_events
-from chaosctl.analysis.history.phases import end_of_run_ns
+from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.records import END_OF_TIME, EventRow
+from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.experiment.model import TAKEOVER
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
 
@@ -36,6 +41,22 @@ class LeaderTerm:
     end_ns: int
     is_over: bool = False
     """False if the node still led when the run ended."""
+
+
+class Overlap(NamedTuple):
+    """A time in which several nodes led. `nodes` has them in the order of their claims."""
+
+    start_ns: int
+    end_ns: int
+    nodes: tuple[str, ...]
+
+
+class LeaderFailure(NamedTuple):
+    """A fault with `until = "takeover"`, the term that it hit, and the first term of another node during it."""
+
+    fault: FaultPeriod
+    old_term: LeaderTerm
+    successor: LeaderTerm | None
 
 
 class LeaderCount(NamedTuple):
@@ -109,8 +130,49 @@ def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
     until_ns = term.end_ns
     for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
         if row.node == term.node and term.start_ns <= row.time < term.end_ns:
-            until_ns = row.time if row.event == LEADER_SILENT else term.end_ns
+            until_ns = max(term.start_ns, row.time - _within_ns(row)) if row.event == LEADER_SILENT else term.end_ns
     return until_ns
+
+
+def polling_precision_ns(recording: Recording) -> int:
+    """Return how late the start of a term may have been seen at most; 0 if the nodes reported it themselves."""
+    return max(map(_within_ns, node_events(recording, recording.info.leader_event or "")), default=0)
+
+
+def overlaps_of(recording: Recording, *, with_silent: bool = False) -> list[Overlap]:
+    """Return when several nodes led, from time 0 on. `with_silent` assumes that a leader who stops answering leads.
+
+    A polled node does not lead while it is paused, and an overlap does not count if the polling alone can explain it:
+    after a clean handover, the new leader may well be asked before the old one.
+    """
+    end_ns = end_of_run_ns(recording)
+    terms = terms_of(recording)
+    if not with_silent:
+        terms = [replace(term, end_ns=known_until_ns(recording, term)) for term in terms]
+    if polling_precision_ns(recording):
+        pauses = [fault for fault in fault_periods(recording, end_ns) if fault.row.kind == "pause"]
+        terms = [part for term in terms for part in _without_pauses(term, pauses)]
+
+    lateness_ns = {row.time: _within_ns(row) for row in node_events(recording, recording.info.stepped_down_event or "")}
+    counts = leader_counts_between(terms, 0, end_ns)
+    overlaps = []
+    for start, end in merge_spans((count.start_ns, count.end_ns) for count in counts if count.leaders > 1):
+        if end - start > lateness_ns.get(end, 0):
+            nodes = dict.fromkeys(term.node for term in terms if term.start_ns < end and start < term.end_ns)
+            overlaps.append(Overlap(start, end, tuple(nodes)))
+    return overlaps
+
+
+def leader_failures(recording: Recording) -> list[LeaderFailure]:
+    """Return what became of each fault that was to last until a takeover."""
+    terms = terms_of(recording)
+    failures = []
+    for fault in fault_periods(recording, end_of_run_ns(recording)):
+        if fault.row.details.get("until") == TAKEOVER and (old_term := leader_at(terms, fault.start_ns)):
+            during = (term for term in terms if fault.start_ns < term.end_ns and term.start_ns <= fault.end_ns)
+            successor = next((term for term in during if term.node != old_term.node), None)
+            failures.append(LeaderFailure(fault, old_term, successor))
+    return failures
 
 
 def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
@@ -130,6 +192,23 @@ def leader_counts_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -
         leaders = {term.node for term in terms if term.start_ns <= start and end <= term.end_ns}
         counts.append(LeaderCount(start, end, len(leaders)))
     return counts
+
+
+def _within_ns(row: EventRow) -> int:
+    within_ns = row.fields.get("within_ns")
+    return within_ns if isinstance(within_ns, int) else 0
+
+
+def _without_pauses(term: LeaderTerm, pauses: list[FaultPeriod]) -> Iterator[LeaderTerm]:
+    """Yield the parts of a term in which its node was running."""
+    start_ns = term.start_ns
+    for pause in pauses:
+        if term.node in pause.row.targets and pause.start_ns < term.end_ns:
+            if start_ns < pause.start_ns:
+                yield replace(term, start_ns=start_ns, end_ns=pause.start_ns)
+            start_ns = max(start_ns, min(pause.end_ns, pause.row.resume_ns))
+    if start_ns < term.end_ns:
+        yield replace(term, start_ns=start_ns)
 
 
 def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderChange]:

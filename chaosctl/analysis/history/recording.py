@@ -121,8 +121,12 @@ class RunInfo(msgspec.Struct, frozen=True):
     """The nodes that count towards a quorum; empty if all do."""
     lingers: float = 0.0
     """Seconds for which a minority may still serve after a partition starts, for example under a lease."""
+    has_terms: bool = True
+    """False if the `leader` request of a service has no `answer`. All its leaders then have the term 0."""
 
     # The clients and their data.
+    has_clients: bool = True
+    """False for a service that only elects a leader."""
     is_closed_loop: bool = False
     """Whether each client sends as fast as it gets answers, without a rate or a script."""
     client_kind: str = ""
@@ -147,6 +151,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """How long the clients must be silent (`settle`) for the last write to reach all replicas; 0 if unknown."""
     recovery: float = 0.0
     """Seconds that the system may need to serve again after the last fault; 0 if unknown."""
+    recovery_timeout_ns: int = 0
+    """How long the runner waits for a recovery; 0 for a pattern, whose `recovery` is known."""
     extra_recovery_s: float = 0.0
     """The part of `recovery` that is due to long timeouts, a slow network or slow disks."""
     short_timeouts: tuple[str, ...] = ()

@@ -9,16 +9,20 @@ to do distributed locking", 2016).
 """
 
 from bisect import bisect_right
-from dataclasses import replace
 from operator import attrgetter
 from typing import ClassVar, NotRequired, TypedDict
 
 from chaosctl.analysis.history.event_types.consensus import WorkWritten
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
-from chaosctl.analysis.history.phases import ALL, FaultPeriod
-from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
+from chaosctl.analysis.history.leadership import (
+    leader_counts_between,
+    leader_failures,
+    overlaps_of,
+)
+from chaosctl.analysis.history.phases import ALL, FAULTS, FaultPeriod
+from chaosctl.analysis.history.spans import intersect_spans, merge_spans, total_length_ns
+from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
 from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -57,9 +61,12 @@ class DualLeaderTime:
         # chaosctl polls a real server for its role. A leader that stops answering may still lead, or may have stepped
         # down. So we measure twice: with terms that end when the answers stop, and with the full terms. We report the
         # first time, which is certain. If the second is longer, the first is only a lower bound.
-        certain_terms = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
-        certain_spans = _dual_leader_spans(certain_terms, whole_run)
-        possible_spans = _dual_leader_spans(observed.terms, whole_run)
+        recording = observed.recording
+        certain_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording)]
+        possible_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording, with_silent=True)]
+        # chaosctl chose when these faults end, so an overlap that lasted until then might have gone on for ever.
+        repairs_ns = [failure.fault.end_ns for failure in leader_failures(recording)]
+        repaired = [(start, end) for start, end in certain_spans if any(start < time < end for time in repairs_ns)]
 
         values = []
         for phase in PHASES:
@@ -69,10 +76,13 @@ class DualLeaderTime:
             certain_ns = total_length_ns(intersect_spans(certain_spans, phase_spans))
             possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
             value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
-            if certain_ns < possible_ns or observed.phases.cut_off_by_repair(possible_spans, phase):
+            is_cut_off = (repaired and phase in (ALL, FAULTS)) or observed.phases.cut_off_by_repair(
+                possible_spans, phase
+            )
+            if certain_ns < possible_ns or is_cut_off:
                 value.mark_as_lower_bound()
             values.append(value)
-        return values
+        return with_polling_precision(values, observed)
 
 
 class LeaderConvergenceTime:
@@ -143,11 +153,6 @@ class DamagingWrites:
                 damaging_ns.append(write.time)
             highest_token = max(highest_token, write.token)
         return counts_by_phase(observed, damaging_ns, samples=len(writes))
-
-
-def _dual_leader_spans(terms: list[LeaderTerm], within: Span) -> list[Span]:
-    """Return when more than one node led."""
-    return [(count.start_ns, count.end_ns) for count in leader_counts_between(terms, *within) if count.leaders > 1]
 
 
 class _Convergence(TypedDict):

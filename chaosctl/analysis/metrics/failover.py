@@ -17,7 +17,7 @@ from typing import ClassVar, NamedTuple
 from chaosctl.analysis.history.event_types.consensus import Suspected, TaskStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.leadership import LeaderTerm, leader_at
+from chaosctl.analysis.history.leadership import LeaderTerm, leader_at, leader_failures, polling_precision_ns
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
@@ -54,7 +54,8 @@ class TakeoverTime:
     """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
 
     The longest counts, and `extra.each` lists all. Faults that the leader survived on its own do not count. If no node
-    took over, the time is a lower bound (`at_least`).
+    took over, the time is a lower bound (`at_least`). If faults have `until = "takeover"`, only those count, because
+    the others may have ended before the system reacted. `extra.precision_s` says how late polling may have seen it.
     """
 
     unit: ClassVar[str] = "s"
@@ -65,7 +66,8 @@ class TakeoverTime:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
         takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
-        return _longest_reaction(observed, [takeover for takeover in takeovers if takeover is not None])
+        reactions = list(_awaited_takeovers(observed)) or [takeover for takeover in takeovers if takeover is not None]
+        return with_polling_precision(_longest_reaction(observed, reactions), observed)
 
 
 class TasksRepeated:
@@ -105,11 +107,27 @@ class TasksRecovered:
         return [MeasuredValue(len(observed.events("recovered")), samples=samples)]
 
 
+def with_polling_precision(values: list[MeasuredValue], observed: Observed) -> list[MeasuredValue]:
+    """Add `extra.precision_s` to times of leaders, if chaosctl had to ask the nodes who leads."""
+    if precision_ns := polling_precision_ns(observed.recording):
+        for value in values:
+            value.extra["precision_s"] = precision_ns / NS_PER_S
+    return values
+
+
 class _Reaction(NamedTuple):
     """A fault, and the time from its start until it was detected or a node took over."""
 
     fault: FaultPeriod
     interval: Interval
+
+
+def _awaited_takeovers(observed: Observed) -> Iterator[_Reaction]:
+    for fault, _, successor in leader_failures(observed.recording):
+        if successor is None:
+            yield _Reaction(fault, Interval(fault.start_ns, fault.end_ns, is_open=True))
+        elif successor.start_ns > fault.start_ns:
+            yield _Reaction(fault, Interval(fault.start_ns, successor.start_ns))
 
 
 def _leader_detections(observed: Observed) -> Iterator[_Reaction]:

@@ -148,6 +148,12 @@ def timeout_advice(recording: Recording) -> str:
     return f'If answers take longer, set workload.timeout = "{timeout_s:g}s".'
 
 
+def longer_recovery_advice(timeout_ns: int) -> str:
+    """Return the advice for a system that has not recovered within this `recovery_timeout`."""
+    suggested_s = max(1, round(EXTENSION_FACTOR * timeout_ns / NS_PER_S))
+    return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
+
+
 def capacity_advice(recording: Recording) -> str:
     """Return the advice for a simulated node that had too much work."""
     return f"Reduce {load_key(recording)}, or lower cpu.message."

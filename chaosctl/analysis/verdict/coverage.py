@@ -209,6 +209,8 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
+    if not recording.info.has_clients:
+        return
     rows = [row for row in recording.operations if not row.final]
     if not rows:
         advice = advice_for_more_operations(recording)

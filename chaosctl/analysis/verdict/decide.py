@@ -120,6 +120,16 @@ def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     return [name for name in names if timing_of(load_check(name)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
 
 
+def end_state_checks(check_names: Sequence[str]) -> dict[str, Check]:
+    """Return the checks that ask what the nodes have achieved at the end of the grace period, such as a leader.
+
+    The runner waits for `progress` with probes, and the checks of data look at the final reads.
+    """
+    checks = {name: load_check(name) for name in check_names if name != "progress"}
+    at_end = {name: check for name, check in checks.items() if timing_of(check) is Timing.END_OF_RUN}
+    return {name: check for name, check in at_end.items() if getattr(check, "rank", None) is Rank.PROGRESS}
+
+
 def _judge_counterexample(
     recording: Recording, expect: ExpectTable, check_names: Sequence[str]
 ) -> dict[str, CheckResult]:

@@ -130,7 +130,7 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
 
 def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
     """Yield a reason if no operation ever succeeded, and if no node ever led."""
-    if not any(row.type == "ok" for row in recording.operations):
+    if recording.info.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield f"No operation succeeded in the whole run. {advice_on_failures(recording, calls_of(recording))}".strip()
     leader_event = recording.info.leader_event
     if leader_event is not None and not was_emitted(recording, leader_event):

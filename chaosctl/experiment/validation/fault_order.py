@@ -32,7 +32,7 @@ def check_order(scope: Scope) -> None:
 
 def has_end(scope: Scope, fault: FaultTable) -> bool:
     """Return whether a fault ends by itself, and not only with the workload."""
-    if fault.total_length() is not None:
+    if fault.total_length() is not None or fault.is_failover():
         return True
     # A fault that affects only the message that triggers it ends with that message, so it needs no duration.
     return scope.has_labels and fault.selects_only_its_trigger()

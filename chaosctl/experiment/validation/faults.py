@@ -239,7 +239,7 @@ def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.diagnostics.add(path, '`with` needs race = "together".', at_key=True)
     if not scope.experiment.trials:
         for key in ("request", *holds):
-            if getattr(fault, key, None):
+            if getattr(fault, key, None) and not (key == "until" and fault.is_failover()):
                 scope.diagnostics.add((*path, key), 'needs a file with application = "FILE".', at_key=True)
         return
 
@@ -256,7 +256,10 @@ def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if fault.standby and not fault.is_failover():
         scope.diagnostics.add((*path, "standby"), 'needs until = "takeover".', at_key=True)
-    if not (fault.is_failover() and scope.experiment.trials):
+    if not fault.is_failover():
+        return
+    if not scope.experiment.trials or fault.kind == "partition":
+        _check_leader_failure(scope, fault, path)
         return
     system, when = scope.experiment.system, fault.when
     target = str(fault.target)
@@ -264,7 +267,22 @@ def _check_failover(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.diagnostics.add((*path, "until"), "needs a `target`, and in `when` a `message` that is `from` it.")
     elif len(system.replicas().get(target, ())) < 2 or system.services[target].kind:
         scope.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")
-    for key in ("duration", "restart_after", "burst", "message"):
+    _reject_beside_takeover(scope, fault, path, ("duration", "restart_after", "burst", "message"))
+
+
+def _check_leader_failure(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    silences_target = fault.kind in ("crash", "pause") or getattr(fault, "shape", None) == "isolate"
+    if silences_target and fault.target == "leader" and scope.experiment.stepwise and not scope.experiment.trials:
+        _reject_beside_takeover(scope, fault, path, ("restart_after", "head_start", "when", "standby"))
+    else:
+        problem = 'needs a service with stepwise = true, and a crash, pause or isolation with target = "leader".'
+        scope.diagnostics.add(
+            (*path, "until"), f'{problem} A trial needs a file with application = "FILE".', at_key=True
+        )
+
+
+def _reject_beside_takeover(scope: Scope, fault: FaultTable, path: KeyPath, keys: tuple[str, ...]) -> None:
+    for key in keys:
         if getattr(fault, key, None):
             scope.diagnostics.add((*path, key), 'does not go with until = "takeover". Remove this key.', at_key=True)
 

@@ -29,6 +29,7 @@ WORKLOADS: dict[str, str] = {
     "txn-list-append": "chaosctl.runner.workloads.txn:TxnListAppend",
     "txn-rw-register": "chaosctl.runner.workloads.txn:TxnRwRegister",
     "shop": "chaosctl.runner.workloads.shop:Shop",
+    "none": "chaosctl.runner.workloads.consensus:NoOperations",
     "application": "chaosctl.services.requests.workload:ApplicationWorkload",
 }
 """For each `workload.kind` of an experiment file, its class as "module:Class". A run imports only its own."""

@@ -90,6 +90,15 @@ class Leadership(Workload):
         return Outcome("ok", {"leader": str(reply["leader"]), "term": require_int(reply["term"])})
 
 
+class NoOperations(Workload):
+    """There are no clients. A service gets this if it has only a `leader` request."""
+
+    operations = ()
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        return None
+
+
 class Suspects(Workload):
     """Clients ask a monitor which nodes it suspects."""
 

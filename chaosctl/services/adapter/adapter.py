@@ -198,34 +198,43 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
 
 
 def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
-    """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader.
+    """Report when this node begins or ceases to lead, and when it stops or resumes answering.
 
     A *term* is the number of a period of leadership, as in Raft. The node is asked every `LEADER_POLL_S`:
 
         the node answers    None    3                no answer    3            None
         we report                   became leader    silent       confirmed    stepped down
+
+    `within_ns` says how long before the report the change may have happened.
     """
     became_leader, stepped_down = LEADER_EVENTS
     last_term = None  # None while it does not lead.
     was_silent = False
+    last_asked_ns = time.monotonic_ns()
     while True:
+        asked_ns = time.monotonic_ns()
         try:
             term = driver.term_led()
+            if term and term != last_term:
+                # Few programs read their role and their term at the same instant. One that is just changing its role
+                # may name the term of another leader, which would look like a violation.
+                time.sleep(POLL_S)
+                term = driver.term_led()
             is_silent = False
         except (Refused, Indeterminate):
             term = last_term  # A leader that does not answer may still lead.
             is_silent = True
 
         if term != last_term:
+            within_ns = time.monotonic_ns() - last_asked_ns
             if last_term is not None:
-                output.report(stepped_down, last_term)
+                output.report(stepped_down, term=last_term, within_ns=within_ns)
             if term is not None:
-                output.report(became_leader, term)
-        elif term is not None and is_silent != was_silent:
-            output.report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
+                output.report(became_leader, term=term, within_ns=within_ns)
+        if is_silent != was_silent:
+            output.report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, within_ns=time.monotonic_ns() - asked_ns)
 
-        last_term = term
-        was_silent = is_silent
+        last_term, was_silent, last_asked_ns = term, is_silent, asked_ns
         time.sleep(LEADER_POLL_S)
 
 
@@ -252,14 +261,13 @@ class _Output:
         """Reply to a message. Raises TypeError if `body` is not JSON."""
         self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]}, service_ns)
 
-    def report(self, event: str, term: int | None = None) -> None:
+    def report(self, event: str, **fields: int) -> None:
         """Report an event of this node, as the nodes of built-in patterns do.
 
         The ID, such as "n1/2/5", has the node, its incarnation and a serial number. The serial numbers begin anew after
-        a restart, so the incarnation keeps the IDs unique. `term` is for events about leaders.
+        a restart, so the incarnation keeps the IDs unique.
         """
         event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
-        fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
     def report_step(self, step: str) -> None:

@@ -31,7 +31,7 @@ from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.containers.container import join_sockets
 from chaosctl.services.linux.tcp_table import connections_of
-from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, SqliteQuery
+from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, LeaderQuery, SqliteQuery
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 from chaosctl.support.process_tree import descendants, open_files
 
@@ -199,18 +199,23 @@ class Program(System):
         if not request.answer:
             return 0  # The service has no terms.
         term = value_at(document, request.answer)
-        return term if isinstance(term, int) else None
+        return term if type(term) is int else None
 
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
         return self._operations.perform, [operation]
 
-    def query(self, session: HttpSession, query: HttpQuery | CommandQuery | SqliteQuery) -> list[object]:
+    def query(self, session: HttpSession, query: HttpQuery | CommandQuery | SqliteQuery | LeaderQuery) -> list[object]:
         """Return the values in the response to a GET request, the lines that a command prints, or paths."""
         match query:
             case HttpQuery(url_path, json_path):
                 return self._query_http(session, url_path, json_path)
             case CommandQuery(words):
                 return self._query_command(words)
+            case LeaderQuery():
+                assert self.options.leader, "only a service with that request is asked"
+                return [
+                    session.describe(session.send(self.options.leader, session.logged_in_values(), max_redirects=0))
+                ]
             case SqliteQuery(since_s, among):
                 return [*self._sqlite_files(since_s, among)]
 

@@ -14,13 +14,14 @@ from typing import TYPE_CHECKING
 import trio
 
 from chaosctl.analysis.history.records import FaultRow
-from chaosctl.experiment.model import ServiceTable
+from chaosctl.experiment.model import NO_WORKLOAD, ServiceTable
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
 from chaosctl.runner.subjects.deployment import Deployment, Driver, Parts
 from chaosctl.services.adapter.instructions import once_node
 from chaosctl.services.deployment.adapter_router import AdapterRouter
+from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.preflight import WorkloadPreflight
 from chaosctl.services.deployment.steps import Steps
 from chaosctl.services.linux.carrier import Carrier, Run
@@ -54,6 +55,9 @@ class ServiceDeployment(Deployment):
         self.router = parts.router
         self._servers = [parts.members.by_name[node] for node in parts.experiment.system.servers()]
         parts.members.may_restart = self._is_no_server_starting
+        self._leaders = Leaders(parts)
+        if self._leaders.are_tested:
+            self.recovery.after_each_fault.append(lambda _since_ns, timeout_ns: self._leaders.wait_for_one(timeout_ns))
         if parts.experiment.is_application:
             self.router.label_with(Traffic(parts.experiment.system, parts.journal, self.router.new_message_id))
 
@@ -132,6 +136,7 @@ class ServiceDeployment(Deployment):
         parts = self.parts
         random = random_stream(parts.seed, "trial")  # The label is part of the seed, so it cannot change.
         await WorkloadPreflight(parts.experiment.system, parts.workload, parts.clients, random).run()
+        await self._leaders.require_first_leader()
 
     def make_driver(self, schedule: Schedule) -> Driver:
         """Return `Steps` for a stepwise file."""
@@ -145,6 +150,7 @@ class ServiceDeployment(Deployment):
             parts.clients,
             self.recovery,
             parts.members,
+            self._leaders,
             parts.journal,
             parts.clock,
             self._why_no_power_cut,
@@ -164,6 +170,8 @@ class ServiceDeployment(Deployment):
         tally = self.parts.clients.tally
         invoked_before = tally.invoked
         await super().wait_for_writes()
+        if self.parts.experiment.workload.kind == NO_WORKLOAD:  # Nothing else would notice a follower that hangs.
+            await self.recovery.wait_until_recovered(self._leaders.wait_for_one)
         if tally.invoked > invoked_before and any(service.endpoints for service in services):
             # chaosctl did not start this service, so it outlives the run, and the probes may have left locks or
             # messages in it. The final reads release those locks and drain those messages.

@@ -35,6 +35,7 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.experiment.default_plan import default_plan
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
@@ -63,6 +64,7 @@ class Steps(msgspec.Struct):
     clients: Clients
     recovery: Recovery
     members: Members
+    leaders: Leaders
     journal: Journal
     clock: RunClock
     why_no_power_cut: str
@@ -114,6 +116,10 @@ class Steps(msgspec.Struct):
         await self._begin_hold()
         if fault.kind == "crash" and fault.when is None:
             await self._write_just_before_crash()
+
+        if fault.is_failover():
+            await self.leaders.fail_until_takeover(fault, self.schedule)
+            return
 
         planned = self.schedule.add(fault)
         if fault.when is not None:  # The fault waits for a message or an event, which may never come.
@@ -220,7 +226,7 @@ class Steps(msgspec.Struct):
 
         Loading has written that plan into the experiment as ordinary faults, so we can only make it again and compare.
         """
-        plan = default_plan(self.experiment)
+        plan = default_plan(self.experiment, elects=self.leaders.are_tested)
         if names != [fault["name"] for fault in plan.faults]:
             return False
         for name, why in plan.left_out.items():
@@ -250,6 +256,11 @@ def _crashes_in_partitions(faults: Sequence[FaultTable], names: Sequence[str]) -
     crashes = {}
     for index, (first, second) in enumerate(pairwise(faults), start=1):
         is_together = first.at == second.at and not (first.when or second.when)
-        if is_together and (first.kind, second.kind) == ("partition", "crash") and first.duration:
+        if (
+            is_together
+            and (first.kind, second.kind) == ("partition", "crash")
+            and first.duration
+            and not (first.is_failover() or second.is_failover())
+        ):
             crashes[index] = second.model_copy(update={"name": names[index], "at": None})
     return crashes

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.recording import RunInfo
-from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.model import NO_WORKLOAD, Experiment
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.portability import why_not_on_this_system
@@ -69,6 +69,8 @@ class ServicesSubject(Subject):
     def with_own_checks(self, names: list[str]) -> list[str]:
         if self.experiment.has_own_requests:
             names = [*self.request_checks(), *names] or ["answers"]
+        if self.workload_kind == NO_WORKLOAD:
+            return [*names, "progress"]
         return super().with_own_checks(names)
 
     # What it needs from the machine.
@@ -133,6 +135,8 @@ class ServicesSubject(Subject):
         return replace(
             info,
             timeout_warning=warning,
+            has_clients=self.workload_kind != NO_WORKLOAD,
+            has_terms=self.experiment.system.has_terms,
             sees_messages=False,
             repairs_loss=True,
             server_nodes=tuple(servers),
@@ -179,7 +183,7 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
     if transport == "packets":
         # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
         network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
-        setting = next(chain(packet_settings(experiment), network_keys))
+        setting = next(chain(packet_settings(experiment), network_keys), ("system",))
         error = BadInput if sys.platform == "linux" else MissingRequirement
         raise error(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
     progress.warn(f"Other users of this machine can connect to {system.subject} during the run: {reason}")

@@ -100,8 +100,17 @@ def transport_of(experiment: Experiment) -> Transport:
     for service in system.services.values():
         if service.network:
             return service.network
-    needs_packets = len(system.services) == 1 and not system.compose and any(packet_settings(experiment))
-    return "packets" if needs_packets else "streams"
+    if len(system.services) > 1 or system.compose:
+        return "streams"
+    return "packets" if any(packet_settings(experiment)) or _listens_where_it_is_reached(system) else "streams"
+
+
+def _listens_where_it_is_reached(system: SystemTable) -> bool:
+    """Return whether nodes get only one address for a port, as many libraries demand. On streams, the proxy has it."""
+    (service,) = system.services.values()
+    matches = [match for match in _placeholders_of(service, system) if match["port"]]
+    advertised = {match["port"] for match in matches if match["word"] in ("self", "members")}
+    return bool(advertised - {match["port"] for match in matches if match["word"] in ("listen", "port")})
 
 
 def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:

@@ -9,7 +9,7 @@ If the file's `duration` is too short for all of them, the `rank` of each decide
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.experiment.model import POWER_CUT, Experiment, SystemTable
+from chaosctl.experiment.model import NO_WORKLOAD, POWER_CUT, TAKEOVER, Experiment, SystemTable
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.services.experiment.connections import calls, has_peers, transport_of
 
@@ -85,15 +85,25 @@ class UnscheduledFault(NamedTuple):
     """A shorter fault that begins with it."""
 
     def is_among(self, words: Collection[str]) -> bool:
-        """Return whether the words name its kind, or one of its keys such as `burst`."""
-        is_named = any(word in words for word in (self.settings["kind"], *self.settings))
+        """Return whether the words name this fault, its kind, or one of its keys such as `burst`."""
+        is_named = any(word in words for word in (self.name, self.settings["kind"], *self.settings))
         return is_named or bool(self.during and self.during.is_among(words))
 
 
-def default_plan(experiment: Experiment) -> DefaultPlan:
+_ISOLATION = {"kind": "partition", "shape": "isolate"}
+_UNTIL_TAKEOVER = {"target": "leader", "until": TAKEOVER}  # The length then counts from the takeover.
+_ISOLATE_LEADER = UnscheduledFault("isolate-leader", _ISOLATION | _UNTIL_TAKEOVER, FAILOVER_S, rank=0)
+_PAUSE_LEADER = UnscheduledFault("pause-leader", {"kind": "pause"} | _UNTIL_TAKEOVER, FAILOVER_S / 2, rank=1)
+_CRASH_LEADER = UnscheduledFault("crash-leader", {"kind": "crash"} | _UNTIL_TAKEOVER, QUICK_RESTART_S, rank=1)
+_ISOLATE_FOLLOWER = UnscheduledFault("isolate-follower", _ISOLATION | {"target": "follower"}, FAILOVER_S, rank=5)
+_POWER_CUT = UnscheduledFault("power-cut", {"kind": "crash", "target": "all", "disk": POWER_CUT}, QUICK_RESTART_S, 0)
+
+
+def default_plan(experiment: Experiment, *, elects: bool = False) -> DefaultPlan:
     """Return the faults that an experiment with services would get. Its `duration` is None if the file sets none.
 
     A promise can leave faults out. With "no-fsync", for example, a power cut may lose data, so the plan has none.
+    If the system `elects` a leader, the plan aims at that node.
     """
     system = experiment.system
     promises = experiment.expect.promises
@@ -105,6 +115,15 @@ def default_plan(experiment: Experiment) -> DefaultPlan:
     else:
         faults = _faults_of_one_service(system.node_names(), promises, delay_s)
         left_out = _left_out_of_one_service(system.node_names(), promises, is_on_packets=is_on_packets)
+    if elects and len(_candidates(system)) > 1:
+        if "no-failover" in promises:
+            left_out["takeover"] = 'the file says promise = "no-failover"'
+        elif experiment.workload.kind == NO_WORKLOAD and len(system.services) == 1 and not system.compose:
+            faults = _faults_of_election(system.node_names(), promises, delay_s)
+        else:
+            faults = _aimed_at_leader(faults, system)
+    if experiment.workload.kind == NO_WORKLOAD:
+        left_out = _left_out_of_election(system, left_out)
     applicable_faults = [fault for fault in faults if not fault.is_among(left_out)]
     return _fit_to_duration(applicable_faults, left_out, experiment.duration)
 
@@ -186,20 +205,20 @@ def _faults_of_one_service(nodes: list[str], promises: Collection[str], delay_s:
     yield _pause(first_group, max(FAILOVER_S, delay_s), rank=4, head_start_s=HEAD_START_S if others else 0)
     yield from (_pause(group, FAILOVER_S, rank=7, head_start_s=HEAD_START_S) for group in other_groups)
 
-    if other_groups:
-        majority = [node for node in nodes if node not in other_groups[-1]]
-        restart = _crash("crash-in-partition", majority, QUICK_RESTART_S, rank=7)
-        yield _partition(other_groups[-1], 2 * FAILOVER_S, rank=7)._replace(name="restart-in-partition", during=restart)
-
+    yield from _restart_in_partition(nodes)
     yield _crash(f"crash-{first}", first, FAILOVER_S / 2, rank=3)
     if others:
         yield _crash(f"crash-{others[-1]}", others[-1], QUICK_RESTART_S, rank=6)
     yield _crash("crash-all", "all", QUICK_RESTART_S, rank=0)
-    if "no-fsync" in promises:
-        yield _crash("crash-all-again", "all", QUICK_RESTART_S, rank=0)
-    else:
-        power_cut = {"kind": "crash", "target": "all", "disk": POWER_CUT}
-        yield UnscheduledFault("power-cut", power_cut, QUICK_RESTART_S, rank=0)
+    yield _crash("crash-all-again", "all", QUICK_RESTART_S, rank=0) if "no-fsync" in promises else _POWER_CUT
+
+
+def _restart_in_partition(nodes: list[str]) -> Iterator[UnscheduledFault]:
+    if len(nodes) >= PARTITION_GROUP_COUNT:
+        minority = _minorities(nodes)[-1]
+        majority = [node for node in nodes if node not in minority]
+        restart = _crash("crash-in-partition", majority, QUICK_RESTART_S, rank=7)
+        yield _partition(minority, 2 * FAILOVER_S, rank=7)._replace(name="restart-in-partition", during=restart)
 
 
 def _left_out_of_one_service(nodes: list[str], promises: Collection[str], *, is_on_packets: bool) -> dict[str, str]:
@@ -246,6 +265,55 @@ def _pause(group: list[str], length_s: float, *, rank: int, head_start_s: float)
 
 def _crash(name: str, target: str | list[str], length_s: float, *, rank: int) -> UnscheduledFault:
     return UnscheduledFault(name, {"kind": "crash", "target": target}, length_s, rank)
+
+
+# An election.
+
+
+def _candidates(system: SystemTable) -> list[str]:
+    """Return the nodes that may lead."""
+    asked = [node for name, nodes in system.replicas().items() if system.services[name].leader for node in nodes]
+    return asked or system.node_names()
+
+
+def _aimed_at_leader(faults: Iterator[UnscheduledFault], system: SystemTable) -> Iterator[UnscheduledFault]:
+    """Yield the same plan with an isolation, a pause and a crash of the leader, each until another node takes over.
+
+    They replace the isolation of each node in turn, which was only a way to find the leader. The pauses of each node
+    stay, because clients meet an old leader during its head start.
+    """
+    is_alone = len(system.services) == 1
+    plan = [fault for fault in faults if not is_alone or fault.during or fault.settings["kind"] != "partition"]
+    yield from (fault for fault in plan if not fault.is_among(["crash"]))
+    if is_alone:
+        yield _ISOLATE_FOLLOWER
+    yield from (_ISOLATE_LEADER, _PAUSE_LEADER, _CRASH_LEADER)
+    yield from (fault for fault in plan if fault.is_among(["crash"]))
+
+
+def _faults_of_election(nodes: list[str], promises: Collection[str], delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield the faults of a single service without clients. With timeouts of 1 s, they take about 45 seconds."""
+    yield from _one_way_faults("all", {"from": nodes, "to": nodes}, delay_s, rank=6)
+    yield _half_open(nodes, nodes)
+    yield from (_ISOLATE_FOLLOWER, _ISOLATE_LEADER, _PAUSE_LEADER, _CRASH_LEADER)
+    yield _crash("restart-leader", "leader", QUICK_RESTART_S, rank=4)  # It is back before the others miss it.
+    yield from _restart_in_partition(nodes)
+    yield _crash("crash-all", "all", QUICK_RESTART_S, rank=3) if "no-fsync" in promises else _POWER_CUT._replace(rank=3)
+    # If the nodes have forgotten their terms, one more election is one more chance to see it.
+    yield _CRASH_LEADER._replace(name="crash-leader-again", rank=6)
+
+
+def _left_out_of_election(system: SystemTable, left_out: dict[str, str]) -> dict[str, str]:
+    """Return what a service without clients does not get. Its only data are its terms, which a majority remembers."""
+    if len(system.services) > 1:
+        return left_out | {"burst": "there are no clients"}
+    reasons = dict(left_out)
+    why_forgetful = reasons.pop("crash", "")
+    if system.has_terms and "{data}" not in system.model_dump_json():
+        why_forgetful = "the nodes get no {data} folder in which to keep their terms"
+    if why_forgetful:
+        reasons |= dict.fromkeys(("restart-in-partition", "crash-all", "power-cut"), why_forgetful)
+    return reasons
 
 
 # An application.

@@ -18,9 +18,17 @@ import re
 import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, OperationTable, ServiceTable, SystemTable
+from chaosctl.experiment.model import (
+    APPLICATION_WORKLOAD,
+    NO_WORKLOAD,
+    TAKEOVER,
+    Experiment,
+    OperationTable,
+    ServiceTable,
+    SystemTable,
+)
 from chaosctl.experiment.placement import with_service_names
-from chaosctl.experiment.promises import DEFAULT_CHECKS, promised_checks
+from chaosctl.experiment.promises import DEFAULT_CHECKS, election_checks, promised_checks
 from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.short_form import is_short_form, service_tables
@@ -59,14 +67,18 @@ def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
     if not isinstance(data.setdefault("workload", {}), dict) or not isinstance(data.setdefault("expect", {}), dict):
         return
     draft = _draft(data, catalogue)
+    names_checks = "checks" in data["expect"]
     _add_system_defaults(data, draft.system, catalogue, diagnostics)
     if isinstance(network := data.setdefault("network", {}), dict):
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
     _add_workload(data, draft, catalogue)
     if "eventual" in draft.expect.promises:
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
+    draft = _draft(data, catalogue)  # With the defaults from above.
     if _uses_default_plan(data):
-        _add_default_plan(data, _draft(data, catalogue), diagnostics)  # A new draft has the defaults from above.
+        _add_default_plan(data, draft, diagnostics, elects=_elects(draft, catalogue))
+    if _elects(draft, catalogue):
+        _add_election_defaults(data, draft, names_checks=names_checks)
     data.setdefault("duration", DEFAULT_DURATION)
 
 
@@ -152,6 +164,9 @@ def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> N
         workload.setdefault("pinned", True)  # Its requests name their replica.
     elif server and (server_class := find_system(server.kind, catalogue)):
         _add_server_workload(data, draft, server_class)
+    elif draft.system.has_leader_request and not draft.system.operations():
+        workload.setdefault("kind", NO_WORKLOAD)
+        workload.setdefault("rate", 0)
     else:
         _add_program_workload(data, draft)
 
@@ -234,6 +249,33 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
     return (level,) if level else ()
 
 
+# Elections.
+
+
+def _elects(draft: Experiment, catalogue: Catalogue) -> bool:
+    """Return whether the run tests an election. An application's leaders are left to `explore`."""
+    server = draft.system.tested_server
+    if server and (server_class := find_system(server.kind, catalogue)):
+        return server_class.has_leader() and server_class.elects
+    return draft.system.has_leader_request and not draft.has_own_requests
+
+
+def _add_election_defaults(data: TomlTable, draft: Experiment, *, names_checks: bool) -> None:
+    """Add the checks and key metrics. A file with a known server and its own faults asks about something else."""
+    faults = data.get("faults")
+    awaits_takeover = isinstance(faults, list) and any(
+        isinstance(fault, dict) and fault.get("until") == TAKEOVER for fault in faults
+    )
+    if draft.system.tested_server and not awaits_takeover:
+        return
+    data.setdefault("highlight", ["takeover-time", "dual-leader-time"] if faults else ["dual-leader-time"])
+    if not names_checks:
+        checks = election_checks(
+            draft.expect.promises, has_terms=draft.system.has_terms, awaits_takeover=awaits_takeover
+        )
+        data["expect"]["checks"] = [*draft.expect.checks, *checks]
+
+
 # `[[faults]]`.
 
 
@@ -241,11 +283,11 @@ def _uses_default_plan(data: TomlTable) -> bool:
     return "faults" not in data and "script" not in data["workload"]
 
 
-def _add_default_plan(data: TomlTable, draft: Experiment, diagnostics: Diagnostics) -> None:
+def _add_default_plan(data: TomlTable, draft: Experiment, diagnostics: Diagnostics, *, elects: bool) -> None:
     """Add the default faults, with the times and the rate that they need."""
     if not draft.system.node_names():  # Validation reports that.
         return
-    plan = default_plan(draft)
+    plan = default_plan(draft, elects=elects)
     if not plan.faults:
         diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
     data["faults"] = plan.faults

@@ -9,8 +9,8 @@ line of the node protocol.
 """
 
 from collections.abc import Mapping
-from itertools import count
 from pathlib import Path
+from uuid import uuid4
 
 import msgspec
 
@@ -41,7 +41,6 @@ class Queries:
         self._members = members
         self._clock = clock
         self._existing_ids: dict[str, set[str]] = {}
-        self._file_numbers = count()
 
     async def ignore_existing_ids(self) -> None:
         """Leave the current IDs, such as seed data, out of later readings. Raises RunError if a query fails."""
@@ -98,21 +97,22 @@ class Queries:
         ]
 
     async def run(self, query: Query, service: str) -> QueryResult:
-        """Have the first listening replica of a service run a query, and wait for the file with the result."""
+        """Have the first listening replica of a service run a query."""
         listening = [node for node in self._placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
+        return await run_query(query, listening[0], self._members, self._clock)
 
-        node = listening[0]
-        name = f"{REQUEST_FILE_PREFIX}query-{next(self._file_numbers)}.json"  # Rows may have secrets.
-        file = self._members.data_directory(node).with_name(name)
-        self._members.send_control(node, QueryRequest(query, str(file)))
-        await self._clock.wait_while(
-            lambda: not file.exists() and self._members.is_listening(node),
-            timeout_ns=to_ns(MAX_QUERY_S),
-            poll_ns=POLL_NS,
-        )
-        return _take_result(file) or QueryResult(error=f"{node} did not answer.")
+
+async def run_query(query: Query, node: str, members: Members, clock: RunClock) -> QueryResult:
+    """Have the adapter of a node run a query, and wait for the file with the result."""
+    name = f"{REQUEST_FILE_PREFIX}query-{uuid4().hex}.json"  # Rows may have secrets.
+    file = members.data_directory(node).with_name(name)
+    members.send_control(node, QueryRequest(query, str(file)))
+    await clock.wait_while(
+        lambda: not file.exists() and members.is_listening(node), timeout_ns=to_ns(MAX_QUERY_S), poll_ns=POLL_NS
+    )
+    return _take_result(file) or QueryResult(error=f"{node} did not answer.")
 
 
 class Backlog:

@@ -79,7 +79,7 @@ class Etcd(System):
 
     def is_ready(self, client: HTTPConnection) -> bool:
         """Return True once a majority of members answers. Until then the read raises, which means not ready."""
-        self._wait_for_majority(client)
+        self._post(client, "kv/range", key=_encode(0))
         return True
 
     def term_led(self, client: HTTPConnection) -> int | None:
@@ -87,7 +87,9 @@ class Etcd(System):
         status = self._post(client, "maintenance/status")
         if _is_leader(status) and not self._was_leader:
             # A new leader reports the previous term until its first entry is committed. Wait for that, and ask again.
-            self._wait_for_majority(client)
+            # Listing the alarms passes through the log, and changes nothing. A read would not do: if the last leader
+            # has left one unanswered, etcd lets all later reads wait for its timeout of 7 s.
+            self._post(client, "maintenance/alarm", action="GET")
             status = self._post(client, "maintenance/status")
         self._was_leader = _is_leader(status)
         return int(status["raftTerm"]) if self._was_leader else None
@@ -127,10 +129,6 @@ class Etcd(System):
         self._transact(client, is_owner, {"requestDeleteRange": {"key": _encode(LOCK_KEY)}})
 
     # Requests
-
-    def _wait_for_majority(self, client: HTTPConnection) -> None:
-        """Read any key. etcd answers a linearizable read only after a majority has confirmed the leader."""
-        self._post(client, "kv/range", key=_encode(0))
 
     def _transact(self, client: HTTPConnection, condition: JsonObject, change: JsonObject) -> int:
         """Apply a change atomically if a condition holds, and return its revision."""

@@ -104,6 +104,7 @@ class PostgreSql(SqlSystem):
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
     drivers: ClassVar[dict[str, str]] = {"psycopg": "psycopg[binary]"}
+    elects = False
     ports = (PORT,)
     failure_timeout_s = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
     upserts: ClassVar[dict[WriteKind, str]] = {

@@ -83,6 +83,10 @@ class SqliteQuery(msgspec.Struct, frozen=True, tag="sqlite"):
     """The result of an earlier query, to spare another search."""
 
 
+class LeaderQuery(msgspec.Struct, frozen=True, tag="leader"):
+    """The response of a program to its `leader` request, in words for an error message."""
+
+
 Query = (
     SqlQuery
     | RedisQuery
@@ -93,6 +97,7 @@ Query = (
     | BacklogQuery
     | BranchesQuery
     | SqliteQuery
+    | LeaderQuery
 )
 
 

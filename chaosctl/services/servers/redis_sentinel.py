@@ -47,6 +47,7 @@ class RedisSentinel(System):
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
     drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
+    elects = False
     ports = (REDIS_PORT, SENTINEL_PORT)
     workloads = ("g-set", "key-value")
     queries = ("redis",)

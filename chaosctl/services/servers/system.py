@@ -153,6 +153,9 @@ class System:
     """The kinds of queries that `query` answers, such as "sql"."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
+    elects: ClassVar[bool] = True
+    """With `term_led`: whether the nodes elect their leader, so that it gets the faults and checks of an election.
+    A primary that others replace from outside does not step down by itself."""
     is_broker: ClassVar[bool] = False
     """Whether it only passes messages on. Otherwise the replicas of a program are taken to share their data in it."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S

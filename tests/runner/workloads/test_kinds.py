@@ -325,7 +325,7 @@ def test_in_a_row_groups_operations_by_key():
 # Small scripts.
 
 
-@pytest.mark.parametrize("kind", sorted(WORKLOADS.keys() - {"application"}))
+@pytest.mark.parametrize("kind", sorted(WORKLOADS.keys() - {"application", "none"}))
 def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     workload_type = registry.load(WORKLOADS[kind])
     workload = workload_type(workload_type.Options(), NODES, {})

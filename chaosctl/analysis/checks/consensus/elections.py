@@ -24,7 +24,7 @@ from itertools import pairwise, zip_longest
 
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
-from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported, Terms
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.consensus import (
     BecameCandidate,
@@ -38,7 +38,13 @@ from chaosctl.analysis.history.event_types.consensus import (
     Voted,
 )
 from chaosctl.analysis.history.events import events_of, group_by_node, incarnation_of, node_events
-from chaosctl.analysis.history.leadership import leader_changes, leader_sets_between, view_changes
+from chaosctl.analysis.history.leadership import (
+    known_until_ns,
+    leader_changes,
+    leader_sets_between,
+    terms_of,
+    view_changes,
+)
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
@@ -50,7 +56,7 @@ class ElectionSafety:
     """At most one node leads in each term."""
 
     timing = Timing.NO_ORDER
-    needs = (Reported("became_leader"),)
+    needs = (Reported("became_leader"), Terms())
 
     def judge(self, recording: Recording) -> CheckResult:
         # A node names a term's leader when it wins the election itself, and when it begins to follow another node.
@@ -88,7 +94,7 @@ class TermsGrow:
     """
 
     timing = Timing.NODE_ORDER
-    needs = (Reported("voted", "granted", "became_leader", "leader_seen"),)
+    needs = (Reported("voted", "granted", "became_leader", "leader_seen"), Terms())
 
     def judge(self, recording: Recording) -> CheckResult:
         events = events_of(recording, Voted, Granted, BecameCandidate, BecameLeader, LeaderSeen)
@@ -154,6 +160,12 @@ class LeaderInTheEnd:
 
         # Each set has the nodes that led at one moment of the window, with the events in which they claimed to.
         leader_sets = leader_sets_between(recording, info.end_ns - final_window_ns(recording), info.end_ns)
+        silent = {
+            term.node
+            for term in terms_of(recording)
+            if not term.is_over and known_until_ns(recording, term) < info.end_ns
+        }
+        leader_sets = [{node: claim for node, claim in each.items() if node not in silent} for each in leader_sets]
         if any(len(leaders) == 1 for leaders in leader_sets):
             return passed("At the end, one node led.")
 

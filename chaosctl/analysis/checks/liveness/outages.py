@@ -22,10 +22,10 @@ from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import (
-    EXTENSION_FACTOR,
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,
     load_key,
+    longer_recovery_advice,
     timeout_advice,
 )
 from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
@@ -54,21 +54,22 @@ def find_outage(recording: Recording) -> CheckResult | None:
     evidence = [
         Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
         for operation in unserved[:MAX_SHOWN_OPERATIONS]
+        if operation.node
     ]
 
     no_capacity = why_no_spare_capacity(recording, outage.until_ns)
     if advice := no_capacity or _tight_timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{why} {advice}", *evidence)
     if not worst.is_required:
-        return untested(f"{why} {_longer_wait_advice(outage)}", *evidence)
+        return untested(f"{why} {longer_recovery_advice(outage.timeout_ns)}", *evidence)
     if _always_timed_out(recording, worst):
         return as_suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
     if _may_have_lost_each_attempt(recording, outage, worst):
-        advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
+        advice = f"The network may have lost each attempt. {longer_recovery_advice(outage.timeout_ns)}"
         return as_suspected(untested(why, *evidence), advice)
 
     return overdue(
-        f"{why} {_longer_wait_advice(outage)}" if worst.symptom == "fails" else why,
+        f"{why} {longer_recovery_advice(outage.timeout_ns)}" if worst.symptom in ("fails", "unsettled") else why,
         *evidence,
         since_ns=outage.since_ns,
         until_ns=outage.until_ns,
@@ -142,6 +143,7 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOper
         "fails": f"{nodes} did not serve {operation_name}" + (f" for key {worst.key}" if worst.key else ""),
         "refuses": f"{nodes} refused every {worst.kind}",
         "exits": f"{nodes} kept exiting with an error",
+        "unsettled": worst.error,
     }[worst.symptom]
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
@@ -155,8 +157,3 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOper
         return f"{text} It was stuck until restarted."
     was_restarted = any(event.time >= outage.until_ns for event in events_of(recording, ProgramsRestarted))
     return f"{text} A restart did not help." if was_restarted else text
-
-
-def _longer_wait_advice(outage: NotRecovered) -> str:
-    suggested_s = max(1, round(EXTENSION_FACTOR * outage.timeout_ns / NS_PER_S))
-    return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'

@@ -62,7 +62,7 @@ class Progress:
             if finding := find(recording):
                 return finding
 
-        if not any(call.is_answered for call in calls_of(recording)):
+        if recording.info.has_clients and not any(call.is_answered for call in calls_of(recording)):
             return too_few_answers(recording, "No node served any operation.")
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
         wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""

@@ -188,8 +188,11 @@ class NotTried(RunnerEvent):
     why: str
 
 
-OutageSymptom = Literal["fails", "refuses", "exits"]
-"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop."""
+OutageSymptom = Literal["fails", "refuses", "exits", "unsettled"]
+"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop.
+
+An election is "unsettled" without a single leader. That concerns no one node, and the error is a whole clause.
+"""
 
 
 class UnservedOperation(msgspec.Struct, frozen=True):

@@ -14,7 +14,7 @@ Clients send a program's `operations`. Either their names fit a standard workloa
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.model import APPLICATION_WORKLOAD, ServiceTable, is_client
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, NO_WORKLOAD, ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
@@ -286,6 +286,9 @@ class _Program(_Service):
         kind = self.workload.kind
         if kind is None:
             self._report_unknown_operations()
+        elif kind == NO_WORKLOAD:
+            if self.table.operations or not self.table.leader:
+                self.diagnostics.add(("workload", "kind"), "needs a service with `leader` and without `operations`.")
         elif kind in HTTP_WORKLOADS:
             interface = INTERFACES.get(kind)
             if interface:
@@ -312,6 +315,8 @@ class _Program(_Service):
         choices = "; ".join(f"{join_names(interface.operations)} ({name})" for name, interface in INTERFACES.items())
         problem = "do not fit together" if self.table.operations else "are missing"
         message = f"{problem}. Choose those of one workload: {choices}. {advice}"
+        if not self.table.operations:
+            message += ' To test only an election, add leader = { get = "/leader" }.'
         self.diagnostics.add(self.path("operations"), message, at_key=True)
 
     def _check_interface(self, interface: Interface) -> None:

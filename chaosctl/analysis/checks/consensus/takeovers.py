@@ -1,0 +1,111 @@
+"""Does another node replace a failed leader, and does the old one give up? For programs whose timeouts we do not know.
+
+    isolation of n1 begins       n2 leads         n1 steps down
+    |────── leader-replaced ─────|                |
+    |────── leader-steps-down ────────────────────|
+
+Each must happen within `recovery_timeout`. A shorter overlap is no failure, because a correct lease may have one.
+Raft needs the extension *check-quorum* for the second (D. Ongaro, "Consensus: Bridging Theory and Practice", 2014,
+section 6.2). Without it, an isolated leader keeps its claim, although it can commit nothing.
+"""
+
+from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.history.leadership import Overlap, leader_failures, overlaps_of, terms_of
+from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
+from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+POLLING_MARGIN_NS = 300 * NS_PER_MS
+"""Within this time, chaosctl has asked each node again. Only then does it know that a claim has outlasted a limit."""
+
+
+class LeaderReplaced:
+    """Another node takes over within `recovery_timeout` after each fault with `until = "takeover"`.
+
+    The result is unknown if the design may explain that none did: the old leader still holds its claim, as with a lock
+    that never expires, or the other nodes are no majority.
+    """
+
+    timing = Timing.TRUE_TIMES
+    needs = (CompleteRun(),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        failures = leader_failures(recording)
+        if not failures:
+            return not_applicable(recording, 'No fault with until = "takeover" hit a leader.')
+
+        result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
+        for fault, old_term, successor in failures:
+            if successor:
+                continue
+            waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
+            why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
+            advice = longer_recovery_advice(recording.info.recovery_timeout_ns)
+            rivals = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
+            has_majority = min(map(len, rivals), default=len(recording.info.nodes)) > 2
+            if old_term.end_ns < fault.end_ns and has_majority:
+                finding = violated(
+                    f"{why} {advice}", timed_evidence(f"{old_term.node} ceased to lead", old_term.end_ns)
+                )
+                return _unless_machine_was_busy(finding, recording, fault.start_ns, fault.end_ns)
+            result = untested(
+                f'{why} {advice} If that is the design, write promise = "no-failover" in [expect]. '
+                "If it is a bug, a threshold on takeover-time makes it fail."
+            )
+        return result
+
+
+class LeaderStepsDown:
+    """No two nodes still claim to lead when `recovery_timeout` has passed since the fault that separated them.
+
+    `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
+    """
+
+    timing = Timing.TRUE_TIMES
+    needs = (Reported("became_leader"),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        timeout_ns = recording.info.recovery_timeout_ns
+        if not timeout_ns:
+            return not_applicable(recording, "This check is only for services.")
+
+        overlaps = overlaps_of(recording)
+        faults = fault_periods(recording, end_of_run_ns(recording))
+        for overlap in overlaps:
+            causes_ns = [fault.start_ns for fault in faults if fault.start_ns <= overlap.start_ns < fault.end_ns]
+            since_ns = min([overlap.start_ns, *causes_ns])
+            has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
+            # A slow takeover may have used up the time, so the overlap itself must fill half of it.
+            if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
+                claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
+                evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
+                why = f"{_describe(overlap)}, until recovery_timeout was over."
+                return _unless_machine_was_busy(violated(why, *evidence), recording, since_ns, overlap.end_ns)
+
+        for fault, _, _ in leader_failures(recording):
+            # The runner ends this fault early once one leader remains. So the old one was late, or kept coming back.
+            during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
+            is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
+            if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
+                why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
+                return untested(f"{why} {longer_recovery_advice(timeout_ns)}")
+        return passed("No overlap of two leaders outlasted recovery_timeout.", overlaps=len(overlaps))
+
+
+def _describe(overlap: Overlap) -> str:
+    old_leader, *successors = overlap.nodes
+    seconds = (overlap.end_ns - overlap.start_ns) / NS_PER_S
+    return f"{old_leader} went on claiming to lead beside {' and '.join(successors)} for {seconds:.1f} s"
+
+
+def _unless_machine_was_busy(finding: CheckResult, recording: Recording, start_ns: int, end_ns: int) -> CheckResult:
+    """Return a finding as unknown if the delays of the machine took half of the time that the nodes had."""
+    if time_lost_ns(recording, start_ns, end_ns, (end_ns - start_ns) / 20) > (end_ns - start_ns) / 2:
+        return suspected_on_busy_machine(finding, recording)
+    return finding

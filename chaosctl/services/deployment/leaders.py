@@ -1,0 +1,116 @@
+"""Waits for the election of real programs: for its first leader, for a successor, and for a single leader again.
+
+chaosctl does not know the timeouts of these programs. A fault of a fixed length would be over before a slow election
+notices it, and would test nothing. So a fault with `until = "takeover"` lasts until it has had its effect.
+
+This module only waits. The checks in `analysis/checks/consensus/takeovers.py` judge what happened meanwhile.
+"""
+
+from dataclasses import dataclass
+
+from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
+from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.schedule import Schedule
+from chaosctl.runner.recording.clock import POLL_NS
+from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.services.requests.queries import run_query
+from chaosctl.services.servers.queries import LeaderQuery
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import to_ns
+
+MAX_QUOTED_ANSWERS = 3
+
+
+@dataclass
+class Leaders:
+    """The claims of the nodes during a run, as their adapters report them."""
+
+    parts: Parts
+
+    @property
+    def are_tested(self) -> bool:
+        """Whether the run tests an election, so that a recovery needs a single leader."""
+        experiment = self.parts.experiment
+        is_awaited = experiment.system.has_leader_request or any(fault.is_failover() for fault in experiment.faults)
+        return is_awaited and not experiment.has_own_requests
+
+    def claimants(self) -> list[str]:
+        """Return the nodes whose last poll was answered with a claim to lead, the newest leader first."""
+        members = self.parts.members
+        return [node for node in members.leaders() if not members.by_name[node].is_silent]
+
+    async def require_first_leader(self) -> None:
+        """Wait for the first election. Raises RunError if the `leader` request does not tell the nodes apart."""
+        parts = self.parts
+        system = parts.experiment.system
+        services = [name for name, service in system.services.items() if service.leader]
+        if not services:
+            return
+        nodes = [node for name in services for node in system.replicas()[name]]
+        service = services[0]
+        timeout_s = system.services[service].start_timeout
+        if not await self.wait_for_one(to_ns(timeout_s)) or 0 < len(self.claimants()) < len(nodes):
+            return  # If a part of the nodes leads, the request works, and the checks will blame the election.
+
+        answers = []
+        for node in nodes[:MAX_QUOTED_ANSWERS]:
+            result = await run_query(LeaderQuery(), node, parts.members, parts.clock)
+            answers.append(f"\n  {node}: {result.error or result.rows[0]}")
+        raise RunError(
+            f"{'.'.join(system.path_of(service))}.leader: must succeed only at the leader, but after {timeout_s:g} s "
+            f"without a fault it succeeds at {'every' if self.claimants() else 'no'} node:{''.join(answers)}\n"
+            'If these answers show a leader, say how: success = { role = "leader" } or success = "{name}", for '
+            "example. `answer` must be the place of the term, a whole number. If they show none, the nodes may not find "
+            'each other. A library that listens at the address by which others know it needs network = "packets".'
+        )
+
+    async def fail_until_takeover(self, fault: FaultTable, schedule: Schedule) -> None:
+        """Apply a fault until its effect has lasted for its `duration`, but at most for `recovery_timeout`."""
+        clock = self.parts.clock
+        timeout_ns = self.parts.recovery_timeout_ns
+        await clock.wait_while(lambda: bool(self._problems()), timeout_ns=timeout_ns)
+        old_leaders = set(self.parts.members.leaders()[:1])
+        must_step_down = fault.kind == "partition" and "stale-leader" not in self.parts.experiment.expect.promises
+
+        def has_effect() -> bool:
+            claimants = set(self.claimants())
+            return bool(claimants - old_leaders) and not (must_step_down and claimants & old_leaders)
+
+        planned = schedule.add(fault.model_copy(update={"duration": None}))
+        schedule.withdraw(planned)  # Without a leader, it must not hit the first node that wins.
+        start_ns = clock.now_ns()
+        deadline_ns = start_ns + timeout_ns + (POLLING_MARGIN_NS if must_step_down else 0)
+        while planned.active_count and clock.now_ns() < deadline_ns:
+            await clock.wait_while(lambda: not has_effect(), timeout_ns=deadline_ns - clock.now_ns())
+            rest_ns = to_ns(fault.duration.high) if fault.duration else 0
+            if must_step_down:  # An isolated node may elect itself again, which takes about as long as the takeover.
+                rest_ns = max(rest_ns, clock.now_ns() - start_ns)
+            await clock.wait_while(has_effect, timeout_ns=min(rest_ns, deadline_ns - clock.now_ns()))
+            if has_effect():
+                break
+        schedule.end_hold(planned)
+
+    async def wait_for_one(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait until every node answers, and exactly one leads. This is a `Wait` of runner/recovery.py."""
+        clock = self.parts.clock
+        deadline_ns = clock.now_ns() + timeout_ns
+        while not self.parts.members.has_lost_node:
+            await clock.wait_while(lambda: not self._problems(), timeout_ns=POLLING_MARGIN_NS)
+            if not self._problems() or clock.now_ns() >= deadline_ns:
+                return self._problems()
+            await clock.sleep(POLL_NS)
+        return []
+
+    def _problems(self) -> list[UnservedOperation]:
+        silent = [node for node, member in self.parts.members.by_name.items() if member.is_silent]
+        claimants = sorted(self.claimants())
+        if silent:
+            why = f"{', '.join(silent)} did not answer the question who leads"
+        elif len(claimants) > 1:
+            why = f"{' and '.join(claimants)} claimed to lead at the same time"
+        elif not claimants:
+            why = "No node led"
+        else:
+            return []
+        return [UnservedOperation("", "election", why, is_required=True, symptom="unsettled")]

@@ -1,0 +1,70 @@
+"""The election of a polled service. In each run n1 leads first, a fault hits it at 1 s, and recovery_timeout is 4 s."""
+
+import pytest
+
+from chaosctl.analysis.history.leadership import overlaps_of
+from tests.analysis.checks.recording_builder import MS, RecordingBuilder
+
+LEADS = f"became_leader term=0 within_ns={100 * MS}"
+QUITS = f"stepped_down term=0 within_ns={100 * MS}"
+
+
+def polled(events, until_ms, kind="partition", nodes=3, until="takeover"):
+    info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_terms": False}
+    run = RecordingBuilder(f"@0 n1 {LEADS}; {events}", nodes, recovery_timeout_ns=4000 * MS, **info)
+    return run.fault(1000, until_ms, kind=kind, targets=["n1"], details={"until": until})
+
+
+@pytest.mark.parametrize(
+    ("run", "verdict"),
+    [
+        (polled(f"@1000 !n1 killed; @2000 n2 {LEADS}", 2200, "crash"), "pass"),
+        (polled(f"@1000 !n1 killed; @5500 n2 {LEADS}", 5000, "crash"), "fail"),  # Only our repair helped.
+        (polled(f"@2000 n1 {QUITS}", 5300), "fail"),
+        (polled("@1000 !n1 killed", 5000, "crash", nodes=2), "unknown"),  # One of two nodes is no majority.
+        (polled("", 5000, "pause"), "unknown"),  # It may hold a lock that never expires.
+        (polled(f"@2000 n2 {LEADS}", 3000, until=None), "unknown"),
+    ],
+)
+def test_a_failed_leader_must_get_a_successor(run, verdict):
+    assert run.check("leader-replaced").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("run", "verdict"),
+    [
+        (polled(f"@2000 n2 {LEADS}; @2500 n1 {QUITS}", 4000), "pass"),  # Leases may overlap.
+        (polled(f"@2000 n2 {LEADS}; @5090 n1 {QUITS}", 5300), "pass"),  # Just in time, and seen one poll later.
+        (polled(f"@2000 n2 {LEADS}; @5400 n1 {QUITS}", 5300), "fail"),
+        (polled(f"@4900 n2 {LEADS}; @5400 n1 {QUITS}", 5300), "unknown"),  # The takeover left it no time.
+        (polled(f"@2000 n2 {LEADS}; @3000 n1 {QUITS}; @4000 n1 {LEADS}; @5000 n1 {QUITS}", 5300), "unknown"),
+        (polled(f"@2000 n2 {LEADS}; @3100 n1 {QUITS}", 3000, until=None), "pass"),
+        (polled(f"@2000 n2 {LEADS}", 3000, until=None), "fail"),  # Not even the end of the fault deposes it.
+        (polled(f"@2000 n2 {LEADS}; @7200 n1 {QUITS}", 7000, "pause", until=None), "pass"),
+    ],
+)
+def test_only_a_claim_that_outlasts_the_timeout_fails(run, verdict):
+    assert run.check("leader-steps-down").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("run", "lengths_ms"),
+    [
+        (polled(f"@2000 n2 {LEADS}; @2500 n1 {QUITS}", 4000), [500]),
+        (polled(f"@2000 n2 {LEADS}; @2080 n1 {QUITS}", 4000), []),  # n1 may have quit at 1980 ms.
+        (polled(f"@2000 n2 {LEADS}; @4700 n1 {QUITS}", 4000, "pause"), [700]),
+        (polled(f"@2000 n2 {LEADS}; @3200 n1 leader_silent within_ns={1000 * MS}", 4000), [200]),
+    ],
+)
+def test_an_overlap_has_none_of_our_own_timers(run, lengths_ms):
+    assert [(end - start) / MS for start, end, _ in overlaps_of(run.recording())] == lengths_ms
+
+
+def test_a_leader_that_hangs_does_not_lead_in_the_end():
+    assert polled("@2000 n1 leader_silent", 3000).check("leader-in-the-end").result == "fail"
+    assert polled("@2000 n1 leader_silent; @3000 n1 leader_confirmed", 3000).check("leader-in-the-end").result == "pass"
+
+
+@pytest.mark.parametrize("check", ["election-safety", "terms-grow"])
+def test_checks_of_terms_have_no_result_without_terms(check):
+    assert polled(f"@2000 n2 {LEADS}", 3000).check(check).result == "unknown"

@@ -1,0 +1,111 @@
+"""A service that has only a `leader` request gets the faults, checks and metrics of an election."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from chaosctl.cli.running import run_one
+from chaosctl.experiment.load import load_file
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import load_plan
+from chaosctl.services.experiment.connections import transport_of
+from chaosctl.support.errors import BadInput, RunError
+
+EXAMPLE = Path(__file__).parents[3] / "examples" / "election"
+
+LOCK_HOLDER = """
+import fcntl, http.server, os, sys, threading, time
+leads = False
+
+def stand():
+    global leads
+    lock = os.open(sys.argv[0] + ".lock", os.O_CREAT | os.O_RDWR)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    time.sleep(2 if os.read(lock, 1) else 0)
+    os.write(lock, b"x")
+    leads = True
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_error(200 if leads or self.path == "/health" else 503)
+
+threading.Thread(target=stand).start()
+host, port = sys.argv[1].split(":")
+http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+"""
+"""A correct election in which each successor waits for 2 s."""
+
+
+def plan(*overrides, name="election"):
+    return load_plan(EXAMPLE / f"{name}.toml", seed=1, overrides=overrides, simulate=False)
+
+
+@pytest.fixture
+def run_lock_holders(tmp_path):
+    (tmp_path / "lock.py").write_text(LOCK_HOLDER)
+    start = json.dumps(["python3", str(tmp_path / "lock.py"), "{listen:8080}"])
+    keys = (f"system.service.start={start}", 'system.service.leader.answer=""', "system.nodes=2", "grace=0s")
+    return lambda *overrides: run_one(plan(*keys, *overrides), tmp_path, simulate=False)
+
+
+@pytest.mark.parametrize(
+    ("override", "lost"),
+    [
+        ('system.service.leader.answer=""', {"election-safety", "terms-grow"}),
+        ("expect.promise=stale-leader", {"leader-steps-down"}),
+        ("expect.promise=no-failover", {"leader-replaced"}),
+    ],
+)
+def test_a_file_that_promises_less_loses_only_those_checks(override, lost):
+    assert set(plan().subject.check_names) - set(plan(override).subject.check_names) == lost
+
+
+@pytest.mark.parametrize(
+    "override",
+    ["expect.promise=no-durability", 'system.service.operations={ read = { get = "/" }, add = { post = "/" } }'],
+)
+def test_the_default_plan_fails_the_leader_until_the_takeover(override):
+    kinds = {fault.kind for fault in plan(override).experiment.faults if fault.is_failover()}
+    assert kinds == {"partition", "pause", "crash"}
+
+
+def test_a_library_with_a_single_address_gets_packets():
+    start = 'system.service.start=["python3", "elect.py", "{listen:8080}", "{self:7000}", "{peers:7000}"]'
+    assert transport_of(load_file(EXAMPLE / "election.toml", catalogue(), [start])) == "packets"
+    assert transport_of(plan().experiment) == "streams"
+
+
+def test_only_a_stepwise_run_can_wait_for_a_takeover():
+    with pytest.raises(BadInput, match="stepwise = true"):
+        plan('faults=[{ kind = "crash", target = "leader", at = "1s", until = "takeover" }]')
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "takeover"'])
+def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
+    crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
+    result = run_lock_holders(crash, "duration=1500ms", f"stepwise={json.dumps('until' in end)}")
+    assert {check.result for check in result.verdict.checks.values()} == {"pass"}
+    takeover = result.metrics.find("takeover-time")
+    assert takeover.value >= 2
+    assert takeover.extra["precision_s"] >= 0.1
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_a_request_that_every_node_answers_alike_gets_no_verdict(run_lock_holders):
+    with pytest.raises(RunError, match=r"succeeds at every node:\n  n1: .*200"):
+        run_lock_holders('system.service.leader.get="/health"', "system.service.start_timeout=8s")
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("name", "promise", "failed"),
+    [("election", "[]", ["leader-steps-down"]), ("election", "stale-leader", []), ("check-quorum", "[]", [])],
+)
+def test_an_isolated_leader_must_step_down(tmp_path, name, promise, failed):
+    verdict = run_one(plan(f"expect.promise={promise}", name=name), tmp_path, simulate=False).verdict
+    assert [name for name, check in verdict.checks.items() if check.result != "pass"] == failed
