@@ -94,8 +94,11 @@ class Conductor:
         """Let the workload run without faults, then stop it.
 
         A node that is still starting at the end has had no time to recover. So the period begins again once it is up.
+        A user's program may take most of a short period to start, so there the period begins only after that.
         """
         grace_ns = to_ns(self.plan.grace_s)
+        if grace_ns and not self.plan.subject.can_run_slower:
+            await self._wait_for_restarts()
         await self.clock.sleep(grace_ns)
         if grace_ns and self.members.is_any_starting():
             await self._wait_for_restarts()

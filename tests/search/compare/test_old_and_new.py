@@ -79,7 +79,7 @@ def test_invalid_commands_are_refused(words):
 @pytest.mark.processes
 @pytest.mark.thorough
 def test_counter_ids_are_worse_than_random_ids(tmp_path):
-    nodes = ["--command", "python3 uuid4.py", "--command", "python3 counter.py", "--seeds", "1"]
+    nodes = ["--command", "python3 uuid4.py", "--command", "python3 counter.py", "--seeds", "1", "--set", "grace=1s"]
     result = CliRunner().invoke(
         app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *nodes, "--results", str(tmp_path)]
     )
