@@ -133,7 +133,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
             yield from _why_unknown(verdict)
         case _:
             yield _pass_summary(verdict)
-            yield from _allowed_overlap(run)
+            yield from _allowed_overlap(run, verdict)
     overload = describe_overloads(run.recording)
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):
@@ -217,11 +217,10 @@ def _pass_summary(verdict: VerdictDocument) -> str:
     return " ".join(sentences)
 
 
-def _allowed_overlap(run: StoredRun) -> Iterator[str]:
+def _allowed_overlap(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     """Point out that a service which passed had two leaders, because only its owner knows whether that does harm."""
-    expect = run.experiment.expect
-    is_limited = any(threshold.metric == "dual-leader-time" for threshold in expect.thresholds)
-    if "leader-steps-down" in expect.checks and not is_limited and (overlaps := overlaps_of(run.recording)):
+    is_limited = any(threshold.metric == "dual-leader-time" for threshold in verdict.thresholds)
+    if "leader-steps-down" in verdict.checks and not is_limited and (overlaps := overlaps_of(run.recording)):
         longest = span_text(max(end_ns - start_ns for start_ns, end_ns, _ in overlaps) / NS_PER_S)
         yield f"But two nodes claimed to lead for up to {longest}. To forbid that, set a threshold on dual-leader-time."
 

@@ -61,8 +61,8 @@ class Leaders:
             f"{'.'.join(system.path_of(service))}.leader: must succeed only at the leader, but after {timeout_s:g} s "
             f"without a fault it succeeds at {'every' if self.claimants() else 'no'} node:{''.join(answers)}\n"
             'If these answers show a leader, say how: success = { role = "leader" } or success = "{name}", for '
-            "example. `answer` must be the place of the term, a whole number. If they show none, the nodes may not find "
-            'each other. A library that listens at the address by which others know it needs network = "packets".'
+            "example. `answer` must be the place of the term, a whole number. If they show none, the nodes may not "
+            'find each other. A library that listens at the address by which others know it needs network = "packets".'
         )
 
     async def fail_until_takeover(self, fault: FaultTable, schedule: Schedule) -> None:
