@@ -29,6 +29,8 @@ class Control(Protocol):
     """The nodes of each region."""
     has_labels: bool
     """Whether chaosctl parses the TCP traffic of a user's services into messages with labels, such as "COMMIT"."""
+    has_adapters: bool
+    """Whether the nodes are real programs, whose adapters receive the control messages."""
     random: Random
     """The generator for all random choices of faults."""
 

@@ -5,6 +5,7 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `a
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
 For any other system, validation rejects such a fault, and shows the error at the key that `pattern_only_key` returns.
+A service can have a slow disk too, because its adapter takes that message.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
@@ -270,13 +271,14 @@ class Disk(NodeFault):
     """Makes disks slow or full, or makes a sync fail. A failed sync kills the node.
 
     The node starts again when the fault ends. `full` can also fill the disk of a database server (needs root).
+    A service can only have `slow`.
     """
 
     kind: Literal["disk"] = "disk"
     mode: Literal["slow", "fsync-error", "full"]
     """`slow`, `fsync-error` or `full`."""
     sync: Duration | None = None
-    """With `slow`: additional time of each sync."""
+    """With `slow`: additional time of each sync. The sync of a service waits at most until the fault ends."""
 
     def pattern_only_key(self) -> str:
         return "kind"

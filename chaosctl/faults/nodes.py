@@ -133,13 +133,18 @@ class Nodes:
             message = self._clocks[node].message()
         # A node that is down or paused gets the message later, from `_resend_impairments`.
         if node in self.control.live() and not self._pauses[node]:
-            occurrence.affected.add(node)
-            self.control.send_control(node, message)
+            self._send_impairment(node, occurrence, message)
+
+    def sync_delayed(self, node: str) -> None:
+        """Count a node as affected by the disk fault that is in force."""
+        if impairments := self._impairments[node, Disk]:
+            impairments[-1].occurrence.affected.add(node)
 
     def repair(self, node: str, occurrence: Occurrence, reset: Disk | Disconnect) -> None:
         """Undo `impair`: send `reset`, then the latest message of that type that is still in force."""
         remaining = self._remove_impairment(node, occurrence, type(reset))
-        self.control.send_control(node, reset)
+        if not (remaining and self.control.has_adapters):  # An adapter would release the syncs that it holds.
+            self.control.send_control(node, reset)
         if remaining:
             self.control.send_control(node, remaining[-1].message)
 
@@ -164,9 +169,13 @@ class Nodes:
         for (impaired_node, message_type), impairments in self._impairments.items():
             if impaired_node == node and impairments and node in self.control.live():
                 latest = impairments[-1]
-                latest.occurrence.affected.add(node)
                 message = self._clocks[node].message() if message_type is Clock else latest.message
-                self.control.send_control(node, message)
+                self._send_impairment(node, latest.occurrence, message)
+
+    def _send_impairment(self, node: str, occurrence: Occurrence, message: Message) -> None:
+        if not self.control.has_adapters:  # A real program may never sync, so only `sync_delayed` shows an effect.
+            occurrence.affected.add(node)
+        self.control.send_control(node, message)
 
 
 def _end_hold(node: str, occurrence: Occurrence, holders: _Holders) -> None:

@@ -106,6 +106,10 @@ class Schedule:
         """Report that a node has started and can receive messages."""
         self._nodes.node_started(node)
 
+    def saw_delayed_sync(self, node: str) -> None:
+        """Report that a real program waits for its slow disk."""
+        self._nodes.sync_delayed(node)
+
     def end_load(self) -> None:
         """End all active faults, latest first, and log those that never happened. Further calls do nothing."""
         if self._has_load_ended:

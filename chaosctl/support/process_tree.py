@@ -19,7 +19,7 @@ from pathlib import Path
 import psutil
 
 from chaosctl.support.capabilities import PR_SET_PDEATHSIG, access_to_process
-from chaosctl.support.libc import call_libc
+from chaosctl.support.libc import call_libc, libc
 
 PR_SET_CHILD_SUBREAPER = 36
 """An option of prctl(2)."""
@@ -144,8 +144,17 @@ def _stop_tree(root: int) -> None:
     stopped: set[int] = set()
     while running := set(descendants(root)) - stopped:
         for pid in running:
-            _send_signal(pid, signal.SIGSTOP)
+            _stop_threads(pid)
         stopped |= running
+
+
+def _stop_threads(pid: int) -> None:
+    """Stop a process. Linux gives its signal to one thread, and while that waits for a disk, the others would run."""
+    _send_signal(pid, signal.SIGSTOP)
+    if sys.platform == "linux" and hasattr(libc(), "tgkill"):
+        with suppress(OSError):
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                libc().tgkill(pid, int(thread), signal.SIGSTOP)
 
 
 def _read_thread_files(pid: int, file: str) -> Iterator[str]:

@@ -44,6 +44,7 @@ class FakeControl:
         self.regions: dict[str, tuple[str, ...]] = {}
         self.client_regions: tuple[str, ...] = ()
         self.has_labels = False
+        self.has_adapters = False
         self.random = Random(seed)
         self.leaders_newest_first: list[str] = []
         self.down: set[str] = set()  # A test adds a node here to let it exit on its own.

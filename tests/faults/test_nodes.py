@@ -213,3 +213,18 @@ def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     run = FakeRun({"kind": "disconnect", "target": "n2-db", "duration": "2s"}, servers=("n2-db",)).end()
     assert [call[1:3] for call in run.calls] == [("send", "n2"), ("send", "n2")]
     assert control_messages(run) == [Disconnect(), Disconnect(heal=True)]
+
+
+@pytest.mark.parametrize("syncs", [False, True])
+def test_a_slow_disk_affects_a_real_program_only_if_it_syncs(syncs):
+    slow = {"kind": "disk", "mode": "slow", "target": "n1"}
+    run = FakeRun(
+        {**slow, "sync": "9s", "at": "1s", "duration": "3s", "name": "long"},
+        {**slow, "sync": "1s", "at": "2s", "duration": "1s", "name": "short"},
+    )
+    run.control.has_adapters = True
+    if syncs:
+        run.control.call_at(2_500_000_000, lambda: run.schedule.saw_delayed_sync("n1"))
+    run.end()
+    assert {row.name: row.touched for row in run.rows if row.phase == "healed"} == {"long": 0, "short": syncs}
+    assert control_messages(run) == [Disk(slow=9), Disk(slow=1), Disk(slow=9), Disk(heal=True)]

@@ -152,7 +152,8 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
-    if not recording.info.sees_messages and any_applied and not any_effect:
+    slow_disks = {row.name or row.kind for row in recording.faults if "sync" in row.details}
+    if not recording.info.sees_messages and any_applied and not any_effect and not slow_disks:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
@@ -169,6 +170,10 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
             text = f'Fault "{name}" did not start: {why}. {advice}.'
             yield CoverageGap(f"not-started/{name}", text)
+        elif not had_effect and name in slow_disks:
+            advice = "Let it last longer, send writes, or check that the program syncs its data"
+            text = f'Fault "{name}" had no effect: chaosctl saw no sync of its target meanwhile. {advice}.'
+            yield CoverageGap(f"no-effect/{name}", text)
         elif not had_effect and not _is_excused_from_effect(recording, rows):
             advice = rows[-1].why or _advice_for_effect(rows)
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'

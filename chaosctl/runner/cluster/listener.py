@@ -68,6 +68,10 @@ class SyncReport(msgspec.Struct, tag_field="type", tag="synced"):
     late_ns: int = 0
 
 
+class DelayedSyncReport(msgspec.Struct, tag_field="type", tag="sync_delayed"):
+    """An adapter holds back the first sync of its programs since a fault has made their disk slow."""
+
+
 class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     """A node reached a named point in the pattern's code for the nth time."""
 
@@ -102,7 +106,7 @@ class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", froze
 
 
 _decode_report = msgspec.json.Decoder(
-    EventReport | SyncReport | PointReport | ProblemReport | StepReport | ConnectionReport
+    EventReport | SyncReport | DelayedSyncReport | PointReport | ProblemReport | StepReport | ConnectionReport
 ).decode
 
 
@@ -150,6 +154,8 @@ class NodeListener:
                 began_ns = self._journal.now_ns() - (report.duration_ns or 0)
                 if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
                     self._lateness.saw_sync(node, report.late_ns)
+            case DelayedSyncReport():
+                self._schedule.saw_delayed_sync(node)
             case PointReport():
                 self._on_point(node, report, envelope)
             case ProblemReport():

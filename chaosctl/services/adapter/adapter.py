@@ -43,6 +43,7 @@ from chaosctl.services.linux.addresses import has_listener, split_address
 from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
+from chaosctl.services.linux.slow_disk import SlowDisk
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
 from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
@@ -81,7 +82,10 @@ def main() -> None:
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
     output = _Output(instructions.node.name, settings.incarnation)
-    guard = Guard(instructions.boundary, output.report_connection, abort_run)
+    disk = SlowDisk(output.report_delayed_sync)
+    guard = Guard(
+        instructions.boundary, disk if instructions.has_disk_fault else None, output.report_connection, abort_run
+    )
     if is_first_start:
         guard.run(driver.run_once_programs)
         output.report_step("once")
@@ -91,7 +95,9 @@ def main() -> None:
         guard.run(partial(programs.start, commands, driver.system, driver.container))
         deadline = time.monotonic() + instructions.start_timeout
         if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
-            _repeat_until_no_error(partial(guard.run, driver.try_setup), deadline, instructions.start_timeout)
+            # The driver of a server stays outside the filter: it might write while it holds Python's global lock.
+            try_setup = partial(guard.run, driver.try_setup) if instructions.boundary else driver.try_setup
+            _repeat_until_no_error(try_setup, deadline, instructions.start_timeout)
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
 
@@ -99,7 +105,7 @@ def main() -> None:
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
-    _serve(driver, programs, output, instructions.timeout)
+    _serve(driver, programs, disk, output, instructions.timeout)
 
 
 # Starting the service.
@@ -133,7 +139,9 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
 # Serving the runner.
 
 
-def _serve(driver: SystemDriver, programs: ServicePrograms, output: _Output, timeout_s: float) -> NoReturn:
+def _serve(
+    driver: SystemDriver, programs: ServicePrograms, disk: SlowDisk, output: _Output, timeout_s: float
+) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     workers = WorkerPool(driver.system.max_clients)
     pinning = PinningUnderLoad()
@@ -151,6 +159,8 @@ def _serve(driver: SystemDriver, programs: ServicePrograms, output: _Output, tim
                 workers.submit(partial(driver.answer_query, query))
             case "tunnel":
                 threading.Thread(target=driver.system.tunnel, args=[message["body"]["path"]], daemon=True).start()
+            case "disk":
+                disk.set_delay(message["body"].get("slow") or 0.0)
             case "terminate":
                 programs.terminate(when_ended=partial(output.report, TERMINATED))
             case "exit":
@@ -272,6 +282,9 @@ class _Output:
 
     def report_step(self, step: str) -> None:
         self._send(RUNNER, {"type": "step_done", "step": step})
+
+    def report_delayed_sync(self) -> None:
+        self._send(RUNNER, {"type": "sync_delayed"})
 
     def report_connection(self, finding: Finding, address: str) -> None:
         why = finding.template.format(node=self._node, address=address)

@@ -5,6 +5,8 @@ program waits until its adapter has looked at the destination. One to an outside
 
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
+
+A process can have only one filter for its system calls, so the guard also receives those of a slow disk.
 """
 
 import errno
@@ -12,6 +14,7 @@ import os
 import re
 import socket
 import struct
+import subprocess
 import sys
 import threading
 import time
@@ -19,14 +22,15 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from functools import partial
+from queue import SimpleQueue
 from typing import Literal, NamedTuple, NoReturn, TypeVar
 
 import msgspec
 import psutil
 
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.connect_filter import Destination, answer, filter_this_thread, next_call
+from chaosctl.services.linux.call_filter import Call, Destination, answer, filter_this_thread, next_call
+from chaosctl.services.linux.slow_disk import DISK_CALLS, SlowDisk
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
 from chaosctl.support.process_tree import ancestor_variables, descendants
 
@@ -82,37 +86,67 @@ class Boundary(msgspec.Struct, frozen=True):
 
 
 class Guard:
-    """Watches the processes that are started through `run`. Without a boundary, it watches nothing."""
+    """Watches the processes that are started through `run`. Without a boundary and a disk, it watches nothing."""
 
     def __init__(
-        self, boundary: Boundary | None, report: Callable[[Finding, str], None], abort: Callable[[str], NoReturn]
+        self,
+        boundary: Boundary | None,
+        disk: SlowDisk | None,
+        report: Callable[[Finding, str], None],
+        abort: Callable[[str], NoReturn],
     ) -> None:
         self._report = report
+        self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
-        if boundary is None:
+        self._connects: SimpleQueue[Call] = SimpleQueue()  # Each thread of a program waits for at most one.
+        calls = set(DISK_CALLS if disk else ())
+        if boundary:
+            self._destinations = Destinations(boundary, report)
+            calls.add("connect")
+        if not calls:
             return
-        self._destinations = Destinations(boundary, report)
+
         # The filter belongs to one thread, so the requests of clients do not wait for it.
         self._starter = ThreadPoolExecutor(1)
-        watch = partial(self._poll, boundary.ports)
-        with suppress(OSError):
-            watch = partial(self._answer_calls, self._starter.submit(filter_this_thread).result())
-
-        def watch_or_abort() -> None:
-            try:
-                watch()
-            finally:  # Only an error ends it. The programs would hang, or go unwatched.
-                abort(f"cannot check the connections of the program: {sys.exception()!r}")
-
-        threading.Thread(target=watch_or_abort, daemon=True).start()
+        try:
+            filter_fd = self._starter.submit(filter_this_thread, calls).result()
+        except OSError as error:
+            if disk or not boundary:
+                abort(f"cannot delay the syncs of the program: {error}")
+            self._start_thread(self._poll, boundary.ports)
+            return
+        self._start_thread(self._receive_calls, filter_fd, disk)
+        self._start_thread(self._answer_connects, filter_fd)
+        if disk:
+            # Before 3.11.5, Python keeps its global lock during vfork(2). A child that cannot execute its program
+            # writes the error, and would wait forever for our answer.
+            vars(subprocess)["_USE_VFORK"] = False
+            self._start_thread(disk.release_forever, filter_fd)
 
     def run(self, start: Callable[[], T]) -> T:
         return self._starter.submit(start).result() if self._starter else start()
 
-    def _answer_calls(self, filter_fd: int) -> None:
+    def _start_thread(self, watch: Callable[..., None], *arguments: object) -> None:
+        def watch_or_abort() -> None:
+            try:
+                watch(*arguments)
+            finally:  # Only an error ends it. The programs would hang, or go unwatched.
+                self._abort(f"cannot watch the program: {sys.exception()!r}")
+
+        threading.Thread(target=watch_or_abort, daemon=True).start()
+
+    def _receive_calls(self, filter_fd: int, disk: SlowDisk | None) -> None:
         while True:
             if not (call := next_call(filter_fd)):
                 continue
+            if disk and call.name in DISK_CALLS:
+                disk.answer_or_hold(filter_fd, call)
+            else:  # To decide on a connection may take seconds, for which no write must wait.
+                self._connects.put(call)
+
+    def _answer_connects(self, filter_fd: int) -> None:
+        while True:
+            call = self._connects.get()
             destination = call.destination
             if not call.is_readable:
                 self._report(UNREADABLE, "")

@@ -73,7 +73,8 @@ class _Service:
             addresses={name: {port: mappings[name, port].outside for port in ports} for name in self._replicas},
             container=self._carrier.container_of(replica),
         )
-        return self._for_server(node, self._table.kind) if self._table.kind else self._for_program(node)
+        instructions = self._for_server(node, self._table.kind) if self._table.kind else self._for_program(node)
+        return replace(instructions, has_disk_fault=any(fault.kind == "disk" for fault in self._experiment.faults))
 
     def _for_server(self, node: ServerNode, kind: str) -> Instructions:
         """Beside an application, the only clients of a server run queries."""

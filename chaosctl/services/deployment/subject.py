@@ -22,7 +22,7 @@ from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.services.deployment.adapter_router import AdapterRouter
 from chaosctl.services.experiment.connections import packet_settings, transport_of
-from chaosctl.services.linux.connect_filter import can_filter
+from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.requests.workload import ApplicationWorkload
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
@@ -92,6 +92,12 @@ class ServicesSubject(Subject):
         has_other_steps = experiment.stepwise and not experiment.trials and len(reasons) < len(experiment.faults)
         if reasons and not has_other_steps:
             raise MissingRequirement("The fault {} cannot run here: {}.".format(*reasons[0]))
+        if any(fault.kind == "disk" for fault in experiment.faults) and not can_filter():
+            raise MissingRequirement(
+                "The fault disk cannot run here: to delay the syncs of a program, chaosctl needs seccomp's user "
+                "notifications (Linux 5.7 or later on x86-64 or ARM64, without emulation). "
+                'Use another machine, or kind = "pause".'
+            )
         if self.experiment.system.compose:
             connect_to_engine().close()
 

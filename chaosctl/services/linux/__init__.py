@@ -8,6 +8,6 @@ Start with `carrier.py`, the interface of what passes the traffic between nodes.
 The other mechanisms are independent of each other:
 
     power_cut.py        disks that lose what was not synced
-    connect_filter.py   holds back each `connect`, so that a program cannot reach a server outside the experiment
+    call_filter.py      holds back system calls: a `connect` to an outside server, or a sync (slow_disk.py)
     users.py            runs servers under accounts of their own if chaosctl is root
 """

@@ -25,7 +25,7 @@ from chaosctl.services.adapter.guard import (
     error_without_server,
 )
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.connect_filter import (
+from chaosctl.services.linux.call_filter import (
     Call,
     Destination,
     answer,

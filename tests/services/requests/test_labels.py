@@ -17,7 +17,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
-from chaosctl.services.linux.connect_filter import can_filter
+from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.units import NS_PER_MS
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]

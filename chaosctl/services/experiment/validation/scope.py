@@ -104,13 +104,22 @@ class ServicesScope(Scope):
         check_application(self)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
-        self.reject_pattern_values(fault, path)
+        if fault.kind == "disk":
+            self._check_disk(fault, path)
+        else:
+            self.reject_pattern_values(fault, path)
         if self._has_endpoints and fault.kind != "command":
             self.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
             return
         if self.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
             self.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
         self._check_affected_traffic(fault, path)
+
+    def _check_disk(self, fault: FaultTable, path: KeyPath) -> None:
+        if self.experiment.system.compose:
+            self.diagnostics.add((*path, "kind"), 'chaosctl cannot delay the syncs of a container. Use "pause".')
+        elif (mode := getattr(fault, "mode", None)) != "slow":
+            self.diagnostics.add((*path, "mode"), f'"{mode}" works only with built-in patterns. Use "slow".')
 
     def _check_status(self, fault: FaultTable, path: KeyPath) -> None:
         """Check that a status fault aims at something that the proxy can answer."""

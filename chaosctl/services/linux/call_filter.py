@@ -1,7 +1,7 @@
-"""Makes each connect(2) of a process and its descendants wait for our answer. See seccomp_unotify(2).
+"""Makes chosen system calls of a process and its descendants wait for our answer. See seccomp_unotify(2).
 
 It works for any language, needs no privileges, and Docker's default profile permits it. It is no sandbox: it does not
-see 32-bit programs, io_uring or TCP Fast Open.
+see 32-bit programs, io_uring or TCP Fast Open. Linux permits only one such filter for a process.
 """
 
 import ctypes
@@ -12,6 +12,7 @@ import select
 import socket
 import struct
 import sys
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
@@ -20,8 +21,26 @@ from typing import NamedTuple
 from chaosctl.services.linux.addresses import Address
 from chaosctl.support.libc import call_libc, libc
 
-NUMBERS_BY_MACHINE = {"x86_64": (0xC000003E, 317, 42), "aarch64": (0xC00000B7, 277, 203)}
-"""The architecture in linux/audit.h, and its numbers for seccomp(2) and connect(2)."""
+ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
+"""From linux/audit.h."""
+
+CALL_NUMBERS = {
+    "seccomp": (317, 277),
+    "connect": (42, 203),
+    "fsync": (74, 82),
+    "fdatasync": (75, 83),
+    "sync": (162, 81),
+    "syncfs": (306, 267),
+    "msync": (26, 227),
+    "sync_file_range": (277, 84),
+    "write": (1, 64),
+    "writev": (20, 66),
+    "pwrite64": (18, 68),
+    "pwritev": (296, 70),
+    "pwritev2": (328, 287),
+    "sendfile": (40, 71),
+}
+"""In the order of `ARCHITECTURES`."""
 
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
@@ -33,8 +52,11 @@ SPEC_ALLOW, NEW_LISTENER, TSYNC_ESRCH, WAIT_KILLABLE_RECV = 4, 8, 16, 32
 NOTIF_RECV, NOTIF_SEND, NOTIF_ID_VALID = 0xC0502100, 0xC0182101, 0x80082102
 CONTINUE = 1
 
-NOTIFICATION = struct.Struct("=QI20xi4xQI28x")
-"""struct seccomp_notif: its ID, the thread, and the three arguments of connect(2)."""
+NOTIFICATION = struct.Struct("=QI4xi12x6Q")
+"""struct seccomp_notif: its ID, the thread, the number of the call, and its arguments."""
+
+INT_MASK = 0xFFFFFFFF
+"""The bits that count in an argument of type int."""
 
 MAX_ADDRESS_BYTES = 128
 
@@ -43,10 +65,14 @@ Destination = Address | str
 
 
 class Call(NamedTuple):
-    """A connect(2) that waits. `destination` is None for other protocols, such as UDP, and if it is not readable."""
+    """A system call that waits."""
 
     id: int
-    destination: Destination | None
+    name: str
+    thread_id: int
+    arguments: list[int]
+    destination: Destination | None = None
+    """Of a connect(2). None for other protocols, such as UDP, and if it is not readable."""
     is_readable: bool = True
 
 
@@ -58,18 +84,19 @@ def can_filter() -> bool:
     return False
 
 
-def filter_this_thread() -> int:
+def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
     """Filter this thread and all that it starts, for good. Return the descriptor for `next_call`, or raise OSError."""
-    if sys.platform != "linux" or platform.machine() not in NUMBERS_BY_MACHINE:
+    if sys.platform != "linux" or platform.machine() not in ARCHITECTURES:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
-    architecture, seccomp, connect = NUMBERS_BY_MACHINE[platform.machine()]
-    rules = [
+    numbers = {name: number for number, name in _call_names().items()}
+    seccomp = numbers["seccomp"]
+    rules = [  # A jump says how many rules to skip if the values are equal, and how many if not.
         (LOAD, 0, 0, ARCHITECTURE_OFFSET),
-        (JUMP_IF_EQUAL, 0, 3, architecture),
+        (JUMP_IF_EQUAL, 0, len(calls) + 1, ARCHITECTURES[platform.machine()]),
         (LOAD, 0, 0, NUMBER_OFFSET),
-        (JUMP_IF_EQUAL, 0, 1, connect),
-        (RETURN, 0, 0, RET_USER_NOTIF),
+        *((JUMP_IF_EQUAL, len(calls) - index, 0, numbers[name]) for index, name in enumerate(calls)),
         (RETURN, 0, 0, RET_ALLOW),
+        (RETURN, 0, 0, RET_USER_NOTIF),
     ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
@@ -84,13 +111,20 @@ def filter_this_thread() -> int:
 
 
 def next_call(filter_fd: int) -> Call | None:
-    """Block until a process connects. Return None if it has ended since, or if a signal has come."""
+    """Block until a process makes a call. Return None if it has ended since, or if a signal has come."""
     with suppress(FileNotFoundError, InterruptedError):
-        call_id, *arguments = NOTIFICATION.unpack(_control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size)))
+        notification = _control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size))
+        call_id, thread_id, number, *arguments = NOTIFICATION.unpack(notification)
+        call = Call(call_id, _call_names()[number], thread_id, arguments)
+        if call.name != "connect":
+            return call
+        socket_fd, pointer, length = arguments[:3]
         try:
-            call = Call(call_id, _read_destination(*arguments))
+            call = call._replace(
+                destination=_read_destination(thread_id, socket_fd & INT_MASK, pointer, length & INT_MASK)
+            )
         except (OSError, OverflowError, ValueError, struct.error):
-            call = Call(call_id, None, is_readable=False)
+            call = call._replace(is_readable=False)
         _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))  # Or we may have read anything.
         return call
     return None
@@ -109,6 +143,12 @@ def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:
         _control(
             filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, 0, -error_number, 0 if error_number else CONTINUE)
         )
+
+
+@cache
+def _call_names() -> dict[int, str]:
+    column = list(ARCHITECTURES).index(platform.machine())
+    return {numbers[column]: name for name, numbers in CALL_NUMBERS.items()}
 
 
 def _control(filter_fd: int, request: int, data: bytes) -> bytes:

@@ -1,0 +1,101 @@
+"""Makes the disk of a real program slow, by holding back each system call that waits for the disk.
+
+Those are the syncs, and the writes to a file that was opened with O_SYNC or O_DSYNC. Other writes and all reads go on,
+as they do while the page cache serves them.
+
+A slow file system would need root or FUSE, and one that is frozen keeps even a killed process waiting. A call that
+`call_filter.py` holds ends with SIGKILL, and fails as soon as the holder is gone. It has not begun either, so a power
+cut loses what it would have synced. The price is that every write passes through us, because the filter cannot tell
+how a file was opened.
+"""
+
+import os
+import stat
+import threading
+import time
+from collections.abc import Callable
+from typing import NoReturn
+
+from chaosctl.services.linux.call_filter import INT_MASK, Call, answer
+from chaosctl.support.capabilities import access_to_process
+
+SYNCS = ("fsync", "fdatasync", "syncfs", "sync")
+
+# From linux/mman.h and linux/fs.h.
+MS_SYNC = 4
+SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WAIT_AFTER = 1, 4
+RWF_DSYNC, RWF_SYNC = 2, 4
+
+SYNC_FLAGS = {
+    "msync": (2, MS_SYNC),
+    "sync_file_range": (3, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WAIT_AFTER),
+    "pwritev2": (5, RWF_DSYNC | RWF_SYNC),
+}
+"""The calls that sync only on request: which argument has their flags, and the flags that ask for it."""
+
+WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendfile")
+"""Their first argument is the descriptor to which they write."""
+
+DISK_CALLS = frozenset((*SYNCS, *SYNC_FLAGS, *WRITES))
+
+
+class SlowDisk:
+    """Answers the `DISK_CALLS` of one node. It calls `report_effect` for the first sync that each delay holds back."""
+
+    def __init__(self, report_effect: Callable[[], None]) -> None:
+        self._report_effect = report_effect
+        self._delay_s = 0.0
+        self._has_reported = False
+        self._held: dict[int, tuple[Call, float]] = {}  # For each thread that waits: its call, and when that began.
+        self._changed = threading.Condition()
+
+    def set_delay(self, delay_s: float) -> None:
+        """Set the additional time of each sync, also of those that wait, so that a stall ends with its fault."""
+        with self._changed:
+            self._delay_s = delay_s
+            self._has_reported = False
+            self._changed.notify()
+
+    def answer_or_hold(self, filter_fd: int, call: Call) -> None:
+        if not (self._delay_s and _waits_for_disk(call)):
+            answer(filter_fd, call)
+            return
+        with self._changed:
+            self._held[call.thread_id] = (call, time.monotonic())
+            self._changed.notify()
+
+    def release_forever(self, filter_fd: int) -> NoReturn:
+        """Let each held call go on when its delay is over."""
+        with self._changed:
+            while True:
+                if not self._held:
+                    self._changed.wait()
+                    continue
+                if self._delay_s and not self._has_reported:
+                    self._has_reported = True
+                    self._report_effect()
+                call, began_s = min(self._held.values(), key=lambda held: held[1])
+                if (left_s := began_s + self._delay_s - time.monotonic()) > 0:
+                    self._changed.wait(min(left_s, threading.TIMEOUT_MAX))
+                else:
+                    del self._held[call.thread_id]
+                    answer(filter_fd, call)
+
+
+def _waits_for_disk(call: Call) -> bool:
+    index, flags = SYNC_FLAGS.get(call.name, (0, 0))
+    if call.name in SYNCS or call.arguments[index] & flags:
+        return True
+    return call.name in WRITES and _is_synchronous_file(call.thread_id, call.arguments[0] & INT_MASK)
+
+
+def _is_synchronous_file(thread_id: int, descriptor: int) -> bool:
+    try:
+        with access_to_process(thread_id):
+            if not stat.S_ISREG(os.stat(f"/proc/{thread_id}/fd/{descriptor}").st_mode):
+                return False
+            with open(f"/proc/{thread_id}/fdinfo/{descriptor}", "rb") as info:
+                flags = int(info.read().partition(b"flags:")[2].split()[0], 8)
+    except OSError:  # The descriptor is not open, or the process has ended or hides its files.
+        return False
+    return bool(flags & os.O_DSYNC)  # O_SYNC includes this bit.
