@@ -7,6 +7,7 @@ Every function works in the network namespace of the calling process, unless it 
 import socket
 import struct
 import sys
+from ipaddress import IPv4Network
 
 from chaosctl.services.linux.netlink import NETLINK_ROUTE, NLM_F_CREATE, NLM_F_EXCL, encode_attribute, request_change
 
@@ -42,6 +43,12 @@ SO_RCVBUFFORCE = 33
 # From rtnetlink(7).
 RTM_NEWLINK = 16
 RTM_SETLINK = 19
+RTM_NEWROUTE = 24
+RT_TABLE_MAIN = 254
+RT_SCOPE_LINK = 253
+RTN_UNICAST = 1
+RTA_DST = 1
+RTA_OIF = 4
 IFLA_ADDRESS = 1
 IFLA_IFNAME = 3
 IFLA_LINKINFO = 18
@@ -84,6 +91,14 @@ def configure_device(device: str, flags: int, ip_address: str | None = None) -> 
             for request, value in ((SIOCSIFADDR, ip_address), (SIOCSIFNETMASK, NETMASK)):
                 fcntl.ioctl(sock, request, struct.pack("=16sH2x4s8x", name, socket.AF_INET, socket.inet_aton(value)))
         fcntl.ioctl(sock, SIOCSIFFLAGS, struct.pack("=16sH14x", name, flags))
+
+
+def add_route(control: socket.socket, device: str, addresses: IPv4Network) -> None:
+    """Send the packets for these addresses through a device of the current namespace."""
+    request = struct.pack("=BB2xBxBB4x", socket.AF_INET, addresses.prefixlen, RT_TABLE_MAIN, RT_SCOPE_LINK, RTN_UNICAST)
+    request += encode_attribute(RTA_DST, addresses.network_address.packed)
+    request += encode_attribute(RTA_OIF, struct.pack("=I", socket.if_nametoindex(device)))
+    request_change(control, RTM_NEWROUTE, request, NLM_F_CREATE)
 
 
 def set_max_segments(control: socket.socket, device: str, segments: int) -> None:

@@ -17,6 +17,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,6 +33,12 @@ CLONE_NEWNET = 0x40000000
 
 NODE_DEVICE = "net0"
 """A node's network device, beside `lo`."""
+
+NODE_ADDRESSES = IPv4Network(f"198.18.0.0/{devices.NETMASK}")
+"""No router forwards this range, which is for tests (RFC 2544)."""
+
+GROUP_ADDRESSES = IPv4Network("224.0.0.0/3")
+"""Multicast and 255.255.255.255. A default route would cover them too, but calls to the outside would then hang."""
 
 NODE_SYSCTLS = {"ip_unprivileged_port_start": "0", "tcp_rto_max_ms": "1000"}
 """Allow ports below 1024, and cap TCP's backoff so that connections resume within a second after a partition."""
@@ -56,9 +63,8 @@ class NodeInterface(NamedTuple):
 
 
 def node_ip_address(number: int) -> str:
-    """Return the address of a node, counted from 1. No router forwards this range, which is for tests (RFC 2544)."""
-    high_byte, low_byte = divmod(number, 256)
-    return f"198.18.{high_byte}.{low_byte}"
+    """Return the address of a node, counted from 1."""
+    return str(NODE_ADDRESSES[number])
 
 
 def create_node_networks(ip_addresses: Iterable[str]) -> list[NodeInterface]:
@@ -99,6 +105,7 @@ def _create_node_network(ip_address: str, switch_device: str, switch_namespace_f
     devices.configure_device("lo", IFF_UP)
     devices.configure_device(NODE_DEVICE, IFF_UP | IFF_NOARP, ip_address)
     control_socket = devices.open_control_socket()
+    devices.add_route(control_socket, NODE_DEVICE, GROUP_ADDRESSES)
     for setting, value in NODE_SYSCTLS.items():
         with suppress(OSError):  # An older Linux, or a container that may not write there.
             Path("/proc/sys/net/ipv4", setting).write_text(value)

@@ -18,10 +18,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from heapq import heappop, heappush
+from ipaddress import IPv4Address
 from itertools import count
 from multiprocessing.connection import Connection
 from select import select
-from socket import inet_aton
+from socket import IPPROTO_IGMP, inet_aton
 from typing import NamedTuple
 
 import msgspec
@@ -32,9 +33,11 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import NOT_KEPT, RESET, TCP_DATA, Delivery, Network
 from chaosctl.node.seeds import random_stream
-from chaosctl.services.linux.namespaces import NodeInterface, create_node_networks
+from chaosctl.services.linux.namespaces import GROUP_ADDRESSES, NODE_ADDRESSES, NodeInterface, create_node_networks
 from chaosctl.services.linux.resets import (
     DEST_IP,
+    IP_PROTOCOL_OFFSET,
+    IP_START,
     ConnectionId,
     connection_of,
     forge_resets,
@@ -225,35 +228,34 @@ class Switch:
             dest = self._node_by_ip.get(packet[DEST_IP])
             if self._power_cuts.is_leftover(source, dest, packet):
                 continue
-            if dest is not None:
-                self._reached_nodes.add(dest)
+            for receiver in [dest] if dest else self._group_receivers(source, packet):
+                self._reached_nodes.add(receiver)
                 packet_id = next(self._packet_ids) if self._held_bytes < MAX_QUEUE_BYTES else NOT_KEPT
-                message = MessageInTransit(packet_id, source, dest, type=TCP_DATA, size=len(packet))
+                message = MessageInTransit(packet_id, source, receiver, type=TCP_DATA, size=len(packet))
                 now_ns = time.monotonic_ns()
                 self._carry_out(message, self._network.route(message, now_ns), packet, now_ns)
 
+    def _group_receivers(self, source: str, packet: bytes) -> list[str]:
+        """Return all other nodes for a broadcast or multicast. Each copy then gets the faults of its own link."""
+        address = IPv4Address(packet[DEST_IP])
+        is_for_group = address in GROUP_ADDRESSES or address == NODE_ADDRESSES.broadcast_address
+        is_from_kernel = packet[IP_START + IP_PROTOCOL_OFFSET] == IPPROTO_IGMP  # No fault may count that as its effect.
+        return [node for node in self._interfaces if node != source] if is_for_group and not is_from_kernel else []
+
     def _carry_out(self, message: MessageInTransit, delivery: Delivery, packet: bytes, now_ns: int) -> None:
-        """Do what the network has decided. The packets of one link stay in order, unless a fault reorders them."""
+        """Do what the network has decided. As in netem, packets may overtake, and the receiver's TCP sorts its own."""
         if delivery.held and message.id != NOT_KEPT:
             self._held[message.id] = packet
             self._held_bytes += message.size + PACKET_OVERHEAD_BYTES
         if delivery.dropped == RESET:
             self._reset_connection(message, packet)
 
-        is_reordered = self._is_reordered(delivery)
         # A dropped packet has no arrival time, and a duplicated one has several.
-        for arrival_ns in delivery.deliver_at:
-            due_ns = arrival_ns if is_reordered else self._delayed.schedule_in_order(message, arrival_ns)
+        for due_ns in delivery.deliver_at:
             if due_ns <= now_ns:
                 self._send(message.dest, packet)
             else:
                 self._delayed.add(message, packet, due_ns)
-
-    def _is_reordered(self, delivery: Delivery) -> bool:
-        """Return whether a fault that reorders packets has hit this one, so that it need not keep its place."""
-        if not delivery.faults:
-            return False
-        return any(effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values())
 
     def _reset_connection(self, message: MessageInTransit, packet: bytes) -> None:
         """Break the connection to which a packet belongs."""
@@ -292,15 +294,7 @@ class _DelayedPackets:
     def __init__(self) -> None:
         self._heap: list[_QueuedPacket] = []
         self._serials = count()
-        self._last_due_ns: dict[NodePair, int] = {}
         self._queued_bytes: dict[NodePair, int] = {}
-
-    def schedule_in_order(self, message: MessageInTransit, arrival_ns: int) -> int:
-        """Put a packet behind the previous one of its link, and return when it is due."""
-        link = (message.source, message.dest)
-        due_ns = max(arrival_ns, self._last_due_ns.get(link, 0))
-        self._last_due_ns[link] = due_ns
-        return due_ns
 
     def add(self, message: MessageInTransit, packet: bytes, due_ns: int) -> None:
         """Keep a packet until it is due, or drop it if the queue of its link is full."""

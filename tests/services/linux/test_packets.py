@@ -11,6 +11,7 @@ import subprocess
 import sys
 import uuid
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from subprocess import PIPE
 
@@ -191,6 +192,47 @@ def test_held_packets_arrive_in_order_when_the_hold_ends_and_no_sooner():
         assert receiver.stdout.readline() == "[]\n"
         network.remove_effect(hold)
         assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'ab'\n"
+
+
+FIRST_RECEIVER = """
+with socket.socket(type=socket.SOCK_DGRAM) as udp:
+    udp.bind(("", 80))
+    udp.settimeout(60)
+    udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("239.1.2.3") + bytes(4))
+    with socket.create_server(("", 80)):
+        print(udp.recv(1))
+"""
+
+DATAGRAM_SENDER = """
+with socket.socket(type=socket.SOCK_DGRAM) as udp:
+    udp.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    udp.sendto({data!r}, ({host!r}, 80))
+"""
+
+
+@pytest.mark.usefixtures("mark")
+def test_a_packet_does_not_wait_for_an_earlier_one_with_a_longer_delay():
+    with (
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        run_in_namespace(network, "n1", FIRST_RECEIVER) as receiver,
+    ):
+        network.add_effect(Effect(lambda source, *_: source == "n2", delay=partial(next, iter([3600, 0]))))
+        with run_in_namespace(network, "n2", HOLD_SENDER):
+            assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'b'\n"
+
+
+@pytest.mark.parametrize("host", ["239.1.2.3", "255.255.255.255", "198.18.255.255"])
+@pytest.mark.usefixtures("mark")
+def test_multicast_and_broadcast_arrive_but_cross_no_partition(host):
+    with (
+        PacketNetwork(["n1", "n2", "n3"], [80], NetworkTable(), {}, seed=1) as network,
+        run_in_namespace(network, "n1", FIRST_RECEIVER) as receiver,
+    ):
+        network.add_effect(Effect(lambda source, dest, _: (source, dest) == ("n2", "n1"), cut=True))
+        for node, data in (("n2", b"a"), ("n3", b"b")):
+            with run_in_namespace(network, node, DATAGRAM_SENDER.format(data=data, host=host)) as sender:
+                sender.wait(HANG_TIMEOUT_S)
+        assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'b'\n"
 
 
 def listens_at_port_80(pid):
