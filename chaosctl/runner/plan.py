@@ -7,6 +7,7 @@ runner, the checks and the reports use the same values. Several properties give 
       experiment.duration    grace_s                   settle_s
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from msgspec import structs
@@ -50,6 +51,8 @@ class Plan:
     """None for the runs of a search."""
     is_counterexample: bool = False
     """Whether `verify` chooses each step, in place of the experiment's load and faults."""
+    with_override: "Callable[[str], Plan] | None" = None
+    """Loads the file again with one more argument of `--set`, because defaults and checks may depend on that."""
 
     def again(self) -> "Plan":
         """Return a plan for a repetition. The workload remembers a run, such as its locks, so each needs a new one."""

@@ -30,7 +30,13 @@ def load_plans(
 def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:
     """Load one experiment file and plan it as `plan_of` does."""
     plan = plan_of(load_file(path, catalogue(), overrides), path, seed=seed, simulate=simulate)
-    return replace(plan, origin=origin_of_run(path, seed=seed, overrides=overrides, simulate=simulate))
+    origin = origin_of_run(path, seed=seed, overrides=overrides, simulate=simulate)
+
+    def with_override(override: str) -> Plan:
+        changed = load_plan(path, seed=plan.seed, overrides=[*overrides, override], simulate=simulate)
+        return replace(changed, origin=origin)  # The user's command is the same, so its result replaces earlier ones.
+
+    return replace(plan, origin=origin, with_override=with_override)
 
 
 def origin_of_run(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Origin:

@@ -14,7 +14,7 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
-from chaosctl.support.errors import ExitCode, require_real_processes
+from chaosctl.support.errors import ExitCode, NeedsSetting, RunError, require_real_processes
 
 
 def run_slow_enough(
@@ -26,7 +26,7 @@ def run_slow_enough(
     """
     require_real_processes()
     if not plan.subject.can_run_slower:
-        return run_with_control(plan, results_folder, watch, notify)
+        return _run_with_needed_setting(plan, results_folder, watch, notify)
 
     node_count = len(plan.subject.nodes)
     slowdown = choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, node_count)
@@ -59,3 +59,20 @@ def slowdown_to_repeat(run: RunResult, slowdown: float) -> float:
     if not needed or slowdown >= MAX_AUTO_SLOWDOWN or is_proven_failure or run.interrupted:
         return 0
     return min(MAX_AUTO_SLOWDOWN, max(needed, 2 * slowdown))
+
+
+def _run_with_needed_setting(
+    plan: Plan, results_folder: Path, watch: Watcher | None, notify: Callable[[str], object]
+) -> RunResult:
+    """Run a plan, and start again if its programs turn out to need a setting that the file leaves open."""
+    try:
+        return run_with_control(plan, results_folder, watch, notify)
+    except NeedsSetting as error:
+        if plan.with_override is None:
+            raise
+        need = error
+    notify(f"{need.reason} Starting again with that setting.")
+    try:
+        return run_with_control(plan.with_override(need.override), results_folder, watch, notify)
+    except RunError as error:
+        raise RunError(f"{error}\nchaosctl had added `--set {need.override}`, because {need.reason}") from error

@@ -2,6 +2,7 @@
 
     ChaosctlError
     ├── BadInput            the user's file, option or folder is wrong: exit 2, all diagnostics at once
+    │   └── NeedsSetting    the run has shown that the file lacks a setting, which `run` then adds by itself
     ├── RunError            the run itself could not be carried out: exit 3
     └── MissingRequirement  a server or driver is not installed, so the verdict is unknown: exit 4
 
@@ -87,6 +88,15 @@ class BadInput(ChaosctlError):
         self.diagnostics = list(diagnostics)
         # A diagnostic without a file has an empty location, so its text begins with the separator.
         super().__init__("\n".join(str(diagnostic).removeprefix(": ") for diagnostic in self.diagnostics))
+
+
+class NeedsSetting(BadInput):
+    """A run cannot go on, but could start again with `override`, which is an argument of `--set`."""
+
+    def __init__(self, reason: str, remedy: str = "", override: str = "") -> None:  # Unpickling passes only the first.
+        super().__init__(f"{reason} {remedy}".rstrip())
+        self.reason = reason
+        self.override = override
 
 
 class RunError(ChaosctlError):

@@ -33,7 +33,7 @@ from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.subjects.subject import RuntimeName
 from chaosctl.support.error_messages import cannot_write, converting_errors
-from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
+from chaosctl.support.errors import USER_ERROR_PREFIX, ChaosctlError, RunError
 from chaosctl.support.text import printable
 
 MAX_STDERR_LINES = 5
@@ -102,10 +102,12 @@ class RunFolder:
         try:
             with converting_errors(folder=self.path):
                 yield
-        except RunError as error:
+        except ChaosctlError as error:
             with suppress(RunError):  # If the disk is full, the first error already says so.
                 recorder.close()
                 self.write_status(status)
+            if not isinstance(error, RunError):
+                raise
             lines = [str(error)]
             is_in_users_code = USER_ERROR_PREFIX in str(error)
             if not is_in_users_code:  # Otherwise each node's stderr would only repeat the error.

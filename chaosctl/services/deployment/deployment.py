@@ -15,6 +15,7 @@ import trio
 
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import NO_WORKLOAD, ServiceTable
+from chaosctl.experiment.toml.positions import path_text
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.members import ANSWERS_WITH_ERRORS
@@ -24,11 +25,11 @@ from chaosctl.services.deployment.adapter_router import AdapterRouter
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.preflight import WorkloadPreflight
 from chaosctl.services.deployment.steps import Steps
-from chaosctl.services.linux.carrier import Carrier, Run
+from chaosctl.services.linux.carrier import Carrier, Run, UdpUse
 from chaosctl.services.linux.power_cut import can_lose_power, sync_disk
 from chaosctl.services.requests.logs import MAX_LINE_CHARS, FailsWithoutFault, LogMark, quoting_logs
 from chaosctl.services.requests.traffic import Traffic
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, NeedsSetting
 from chaosctl.support.masking import mask
 from chaosctl.support.text import printable
 from chaosctl.support.units import to_ns
@@ -69,7 +70,33 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        await self._carrier.carry(Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller))
+        run = Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller, self._stop_at_udp)
+        await self._carrier.carry(run)
+
+    def _stop_at_udp(self, use: UdpUse) -> None:
+        """Raise BadInput if the run needs packets, or NeedsSetting if chaosctl can choose them without the user.
+
+        Applications and servers outside the experiment need streams, so there a mere listener is not reason enough.
+        """
+        system = self.parts.experiment.system
+        name = next(name for name, nodes in system.replicas().items() if use.node in nodes)
+        service = system.services[name]
+        wants_streams = bool(service.network or system.allow) or len(system.services) > 1
+        if service.leave_out or (wants_streams and not use.is_proven):
+            return
+
+        table = path_text(system.path_of(name))
+        does = "gets UDP from a node" if use.is_proven else "listens for UDP"
+        where = "" if use.is_declared else f" at port {use.port}"
+        reason = f'{use.node} {does}{where}, which chaosctl carries only with network = "packets".'
+        remedy = f"Write that below [{table}]."
+        if not use.is_declared:  # With packets, a fixed 127.0.0.1 would reach nobody, so the user must look first.
+            remedy += " Each node then has an IP address of its own, which {listen:PORT} and {peers:PORT} give."
+        if not use.is_proven:
+            remedy += ' If the nodes send no UDP to each other, write network = "streams".'
+        if wants_streams or not use.is_declared:
+            raise BadInput(f"{reason} {remedy}")
+        raise NeedsSetting(reason, remedy, override=f"{table}.network=packets")
 
     def explaining_errors(self) -> AbstractAsyncContextManager[None]:
         return quoting_logs(self.possible_causes)

@@ -31,12 +31,17 @@ async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: 
         is_linux = sys.platform == "linux"
         looks = _read_table(loopback, node_by_inside_port, owners) if is_linux else _ask_processes(run.root_pids)
         for number in count():
-            await trio.sleep(min(MAX_POLL_S, POLL_S * max(1, (number / 20) ** 2)))
+            await trio.sleep(poll_interval_s(number))
             for source, port in await trio.to_thread.run_sync(looks.__next__):
                 dest = node_by_inside_port.get(port, source)
                 if dest != source:
                     advice = "Let nodes tell others the address of {self}, not of {listen}."
                     run.report(dest, f"{source} reached {dest} past all faults. {advice}")
+
+
+def poll_interval_s(number: int) -> float:
+    """Return how long to wait before the look with this number."""
+    return min(MAX_POLL_S, POLL_S * max(1, (number / 20) ** 2))
 
 
 def _read_table(loopback: Loopback, ports: Iterable[int], owners: SocketOwners) -> Iterator[set[tuple[str, int]]]:

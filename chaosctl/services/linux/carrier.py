@@ -30,6 +30,17 @@ class PortMapping(NamedTuple):
     outside: str
 
 
+class UdpUse(NamedTuple):
+    """A port at which a node listens for UDP, although the carrier passes only TCP."""
+
+    node: str
+    port: int
+    is_declared: bool
+    """Whether the node got the port from a placeholder."""
+    is_proven: bool
+    """Whether a node was seen to send there."""
+
+
 class Run(NamedTuple):
     """What a carrier needs from the runner."""
 
@@ -39,6 +50,7 @@ class Run(NamedTuple):
     root_pids: RootPids
     report: ReportProblem
     labeller: "Labeller | None" = None
+    saw_udp: Callable[[UdpUse], None] = lambda _use: None
 
 
 class Carrier(ABC):

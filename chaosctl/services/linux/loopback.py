@@ -67,6 +67,9 @@ class Loopback:
         """Return all TCP sockets in this network, in the format of /proc/net/tcp."""
         return read_tcp_table(self._pid)
 
+    def udp_table(self) -> bytes:
+        return read_tcp_table(self._pid, "udp")
+
 
 @contextmanager
 def private_loopback() -> Iterator[Loopback]:

@@ -6,7 +6,7 @@ Each port of a node has two addresses. The program listens at the *inside* addre
     n1 --> outside address of n2 --> proxy --> inside address of n2
 
 For each connection, the proxy finds out which node opened it, and lets `tcp_pipe.py` forward both directions with the
-faults of that link. `bypasses.py` finds the connections that go past the proxy.
+faults of that link. `bypasses.py` finds the connections that go past the proxy, and `udp.py` the datagrams.
 
 The proxy changes two things for the programs. First, `connect` always succeeds; if nothing listens, a reset follows.
 Second, Linux does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get
@@ -30,6 +30,7 @@ from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext
 from chaosctl.services.linux.tcp_table import parse_tcp_table
+from chaosctl.services.linux.udp import watch_for_udp
 
 HOST = "127.0.0.1"
 LISTEN_BACKLOG = 512
@@ -84,6 +85,7 @@ class TcpProxy(Carrier):
         node_by_inside_port = {port.inside_port: port.node for port in self._ports}
         async with trio.open_nursery() as nursery:
             if len(self._nodes) > 1:
+                nursery.start_soon(watch_for_udp, self._loopback, self.port_mappings, run)
                 nursery.start_soon(watch_for_direct_connections, self._loopback, node_by_inside_port, run)
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))

@@ -1,7 +1,7 @@
 """Finds out who listens or is connected.
 
 `connections_of` works on every system. But psutil sees neither keep-alive nor into other network namespaces, so the
-rest reads Linux's table of TCP sockets, /proc/net/tcp. See proc_net(5).
+rest reads Linux's table of TCP sockets, /proc/net/tcp. See proc_net(5). That of UDP has the same columns.
 
 A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 
@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import psutil
 
@@ -41,12 +41,12 @@ class Connection(NamedTuple):
     """Such as `psutil.CONN_LISTEN`."""
 
 
-def connections_of(pids: Iterable[int]) -> Iterator[Connection]:
-    """Yield the TCP sockets of these processes in the caller's network. On Linux, each process takes milliseconds."""
+def connections_of(pids: Iterable[int], protocol: Literal["tcp", "udp"] = "tcp") -> Iterator[Connection]:
+    """Yield the sockets of these processes in the caller's network. On Linux, each process takes milliseconds."""
     for pid in pids:  # One by one, because macOS gives the whole list only to root.
         with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
             with access_to_process(pid):
-                sockets = psutil.Process(pid).net_connections("tcp")
+                sockets = psutil.Process(pid).net_connections(protocol)
             for each in sockets:
                 if each.laddr:
                     host, port = each.raddr or ("", 0)
@@ -79,10 +79,10 @@ class TcpSocket(NamedTuple):
         return _decode_host(self.local_host_hex).is_loopback
 
 
-def read_tcp_table(pid: int | None = None) -> bytes:
+def read_tcp_table(pid: int | None = None, protocol: Literal["tcp", "udp"] = "tcp") -> bytes:
     """Return the tables for IPv4 and IPv6 in the network namespace of a process, by default this one."""
     folder = Path("/proc", str(pid or "self"), "net")
-    tables = [folder / "tcp", folder / "tcp6"]
+    tables = [folder / protocol, folder / f"{protocol}6"]
     return b"".join(table.read_bytes() for table in tables if table.exists())
 
 

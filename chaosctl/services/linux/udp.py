@@ -1,0 +1,128 @@
+"""Notices that nodes use UDP, which the TCP proxy cannot carry.
+
+A datagram for an outside address vanishes, so a correct program would fail. One for any other address of a node arrives
+past all faults, so a wrong program would pass. We start from the receivers, because a socket that only sends may as
+well be for DNS or metrics. We poll, so we can miss a socket that is open for a moment.
+"""
+
+import socket
+import struct
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+from itertools import count
+from typing import NamedTuple
+
+import trio
+
+from chaosctl.services.linux.addresses import Address, ephemeral_ports, split_address
+from chaosctl.services.linux.bypasses import poll_interval_s
+from chaosctl.services.linux.carrier import PortMapping, RootPids, Run, UdpUse
+from chaosctl.services.linux.loopback import Loopback
+from chaosctl.services.linux.socket_owners import SocketOwners
+from chaosctl.services.linux.tcp_table import connections_of, parse_tcp_table
+from chaosctl.support.process_tree import descendants
+
+UDP_PORTS = struct.Struct("!20xHH")
+"""The sender's and the receiver's port, behind an IP header without options."""
+
+MAX_DATAGRAMS = 1000
+"""How many are read from a socket at one look."""
+
+
+class _NodeSocket(NamedTuple):
+    node: str
+    port: int
+    remote_port: int
+    """0 if it is not connected."""
+
+
+async def watch_for_udp(loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], run: Run) -> None:
+    """Call `run.saw_udp` with each sign of UDP between nodes, at every look, until cancelled."""
+    with ExitStack() as resources:
+        owners = resources.enter_context(closing(SocketOwners(run.root_pids, loopback)))
+        looks = _read_table(loopback, owners) if sys.platform == "linux" else _ask_processes(run.root_pids)
+        signs = _Signs(loopback, mappings, resources)
+        for number in count():
+            await trio.sleep(poll_interval_s(number))
+            for use in signs.among(await trio.to_thread.run_sync(looks.__next__)):
+                run.saw_udp(use)
+
+
+class _Signs:
+    """Tells from the nodes' UDP sockets, and from the datagrams that we can see, who receives UDP."""
+
+    def __init__(
+        self, loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], resources: ExitStack
+    ) -> None:
+        self._loopback = loopback
+        self._resources = resources
+        self._outside_addresses = {
+            (node, split_address(address).port): split_address(mapping.outside)
+            for (node, _number), mapping in mappings.items()
+            for address in mapping
+        }
+        self._ephemeral_ports = ephemeral_ports()
+        self._previous_sockets: set[_NodeSocket] = set()
+        self._own_sockets: dict[Address | None, socket.socket] = {}
+
+    def among(self, sockets: set[_NodeSocket]) -> list[UdpUse]:
+        """Return the signs since the last call. Those at declared ports come first, because they have a sure remedy."""
+        flows = {(each.port, each.remote_port) for each in sockets}
+        if len({each.node for each in sockets}) > 1:
+            flows |= {UDP_PORTS.unpack(head) for head in self._receive(None) if len(head) == UDP_PORTS.size}
+
+        uses = []
+        for each in sorted(sockets):
+            is_reached = any((other.port, each.port) in flows for other in sockets if other.node != each.node)
+            # Some resolvers choose a random port for each question, and close it after the answer.
+            is_lasting = each in self._previous_sockets
+            if outside := self._outside_addresses.get((each.node, each.port)):
+                is_reached |= bool(self._receive(outside))
+            if (
+                outside
+                or is_reached
+                or (is_lasting and not each.remote_port and each.port not in self._ephemeral_ports)
+            ):
+                uses.append(UdpUse(each.node, each.port, is_declared=bool(outside), is_proven=is_reached))
+        self._previous_sockets = sockets
+        return sorted(uses, key=lambda use: not use.is_declared)
+
+    def _receive(self, address: Address | None) -> list[bytes]:
+        """Return the start of each new datagram for an address. With None, of all in the network, if we may see them.
+
+        We bind an outside address only now, because a program may want to bind `{self}` for UDP.
+        """
+        heads: list[bytes] = []
+        with suppress(OSError):
+            if address not in self._own_sockets:
+                kind = socket.SOCK_DGRAM if address else socket.SOCK_RAW
+                own = self._loopback.new_socket(socket.AF_INET, kind, socket.IPPROTO_UDP)
+                self._own_sockets[address] = self._resources.enter_context(own)
+                if address:
+                    own.bind(address)
+            while len(heads) < MAX_DATAGRAMS:
+                heads.append(self._own_sockets[address].recv(UDP_PORTS.size, socket.MSG_DONTWAIT))
+        return heads
+
+
+def _read_table(loopback: Loopback, owners: SocketOwners) -> Iterator[set[_NodeSocket]]:
+    """At each look, yield the UDP sockets of all nodes. Finding an owner is slow, so it is done once per socket."""
+    nodes: dict[int, str | None] = {}
+    while True:
+        rows = {row.inode: row for row in parse_tcp_table(loopback.udp_table())}
+        nodes |= owners.nodes_by_inode(rows.keys() - nodes.keys())
+        nodes = {inode: nodes.get(inode) for inode in rows}
+        yield {
+            _NodeSocket(node, row.local_port, row.remote_port) for row in rows.values() if (node := nodes[row.inode])
+        }
+
+
+def _ask_processes(root_pids: RootPids) -> Iterator[set[_NodeSocket]]:
+    """The same for macOS, where only root may read the table of all sockets."""
+    while True:
+        yield {
+            _NodeSocket(node, each.local_port, each.remote_port)
+            for node, root in root_pids().items()
+            for each in connections_of([root, *descendants(root)], "udp")
+        }
