@@ -51,6 +51,7 @@ class ServiceDeployment(Deployment):
     def __init__(self, parts: Parts, carrier: Carrier, why_no_power_cut: str) -> None:
         super().__init__(parts)
         self._carrier = carrier
+        self._run: Run | None = None
         self._why_no_power_cut = why_no_power_cut
         assert isinstance(parts.router, AdapterRouter), "the subject has chosen it"
         self.router = parts.router
@@ -70,8 +71,10 @@ class ServiceDeployment(Deployment):
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
         runtime.on_signal = self._carrier.repeat_signal
-        run = Run(self.router.network, runtime, runtime.root_pids, report, self.router.labeller, self._stop_at_udp)
-        await self._carrier.carry(run)
+        self._run = Run(
+            self.router.network, runtime, runtime.root_pids, report, self.router.labeller, self._stop_at_udp
+        )
+        await self._carrier.carry(self._run)
 
     def _stop_at_udp(self, use: UdpUse) -> None:
         """Raise BadInput if the run needs packets, or NeedsSetting if chaosctl can choose them without the user.
@@ -131,6 +134,8 @@ class ServiceDeployment(Deployment):
             nodes = [] if members.start_failures else [node for node in nodes if node != first]
         mark = LogMark(members)
         await self._start_with_restarts(nodes)
+        if members.start_failures and self._run:  # A program may exit as soon as its first datagram is refused.
+            await self._carrier.look_for_udp(self._run)
         for node, why in members.start_failures.items():
             if why == ANSWERS_WITH_ERRORS:
                 raise FailsWithoutFault(f"the system did not start: {node} {why}.", mark)

@@ -30,8 +30,8 @@ async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: 
     with closing(SocketOwners(run.root_pids, loopback)) as owners:
         is_linux = sys.platform == "linux"
         looks = _read_table(loopback, node_by_inside_port, owners) if is_linux else _ask_processes(run.root_pids)
-        for number in count():
-            await trio.sleep(poll_interval_s(number))
+        for interval_s in poll_intervals_s():
+            await trio.sleep(interval_s)
             for source, port in await trio.to_thread.run_sync(looks.__next__):
                 dest = node_by_inside_port.get(port, source)
                 if dest != source:
@@ -39,9 +39,9 @@ async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: 
                     run.report(dest, f"{source} reached {dest} past all faults. {advice}")
 
 
-def poll_interval_s(number: int) -> float:
-    """Return how long to wait before the look with this number."""
-    return min(MAX_POLL_S, POLL_S * max(1, (number / 20) ** 2))
+def poll_intervals_s() -> Iterator[float]:
+    """Yield how long to wait before each look, without end."""
+    return (min(MAX_POLL_S, POLL_S * max(1, (number / 20) ** 2)) for number in count())
 
 
 def _read_table(loopback: Loopback, ports: Iterable[int], owners: SocketOwners) -> Iterator[set[tuple[str, int]]]:

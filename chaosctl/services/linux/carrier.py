@@ -65,6 +65,9 @@ class Carrier(ABC):
     async def carry(self, run: Run) -> None:
         """Forward the traffic until cancelled, with the delays and faults of the run's network."""
 
+    async def look_for_udp(self, run: Run) -> None:  # noqa: B027 - optional.
+        """Call `run.saw_udp` now for the UDP that `carry` cannot pass, and would notice only later."""
+
     # These do something only if the programs are containers.
 
     def container_of(self, node: str) -> Container | None:  # noqa: ARG002 - for subclasses.

@@ -24,7 +24,7 @@ import trio
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux.addresses import Address, PortReservations
-from chaosctl.services.linux.bypasses import watch_for_direct_connections
+from chaosctl.services.linux.bypasses import poll_intervals_s, watch_for_direct_connections
 from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
@@ -85,11 +85,15 @@ class TcpProxy(Carrier):
         node_by_inside_port = {port.inside_port: port.node for port in self._ports}
         async with trio.open_nursery() as nursery:
             if len(self._nodes) > 1:
-                nursery.start_soon(watch_for_udp, self._loopback, self.port_mappings, run)
+                nursery.start_soon(watch_for_udp, self._loopback, self.port_mappings, run, poll_intervals_s())
                 nursery.start_soon(watch_for_direct_connections, self._loopback, node_by_inside_port, run)
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(trio.serve_listeners, partial(self._serve, port, owners, forwarder), [listener])
+
+    async def look_for_udp(self, run: Run) -> None:
+        if len(self._nodes) > 1:  # Twice, because some sockets count only if they last.
+            await watch_for_udp(self._loopback, self.port_mappings, run, intervals_s=(0, 0))
 
     def _listen(self, node: str, inside_port: int, listener: socket.socket) -> PortMapping:
         listener.bind((HOST, 0))

@@ -8,15 +8,13 @@ well be for DNS or metrics. We poll, so we can miss a socket that is open for a 
 import socket
 import struct
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
-from itertools import count
 from typing import NamedTuple
 
 import trio
 
 from chaosctl.services.linux.addresses import Address, ephemeral_ports, split_address
-from chaosctl.services.linux.bypasses import poll_interval_s
 from chaosctl.services.linux.carrier import PortMapping, RootPids, Run, UdpUse
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
@@ -37,14 +35,16 @@ class _NodeSocket(NamedTuple):
     """0 if it is not connected."""
 
 
-async def watch_for_udp(loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], run: Run) -> None:
-    """Call `run.saw_udp` with each sign of UDP between nodes, at every look, until cancelled."""
+async def watch_for_udp(
+    loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], run: Run, intervals_s: Iterable[float]
+) -> None:
+    """Look after each interval, and call `run.saw_udp` with each sign of UDP between nodes."""
     with ExitStack() as resources:
         owners = resources.enter_context(closing(SocketOwners(run.root_pids, loopback)))
         looks = _read_table(loopback, owners) if sys.platform == "linux" else _ask_processes(run.root_pids)
         signs = _Signs(loopback, mappings, resources)
-        for number in count():
-            await trio.sleep(poll_interval_s(number))
+        for interval_s in intervals_s:
+            await trio.sleep(interval_s)
             for use in signs.among(await trio.to_thread.run_sync(looks.__next__)):
                 run.saw_udp(use)
 
