@@ -125,20 +125,17 @@ class TrialClient:
 
     # Sending.
 
-    def replicas_for(self, operation: str | None) -> list[str]:
-        """Return the nodes that serve an operation of the file or, for None, the requests of the scenario."""
-        services = self.system.services.items()
-        name = next(name for name, table in services if (operation in table.operations if operation else table.entry))
-        return self.system.replicas()[name]
+    def replicas_of(self, program: str) -> list[str]:
+        return self.system.replicas()[program]
 
     async def send(self, request: Request, replica: int = 0, *, patience_s: float = 0) -> Reply:
         """Send a request once. If the service has fewer replicas than that number, they start over."""
-        replicas = self.replicas_for(None if request.http else request.name)
+        replicas = self.replicas_of(request.program)
         self.sent.append(request)
         return await self.relay.send(request, replicas[replica % len(replicas)], patience_s=patience_s)
 
-    async def tunnel(self, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
-        return await self.relay.tunnel(self.replicas_for(None)[0], scenario, first_bytes)
+    async def tunnel(self, program: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
+        return await self.relay.tunnel(self.replicas_of(program)[0], scenario, first_bytes)
 
     # Messages.
 

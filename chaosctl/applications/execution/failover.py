@@ -64,9 +64,9 @@ class Failover:
             return self._failure
         return self.schedule.add(Delay(name=self.fault.name, when=self.fault.when, until="timeout"))
 
-    def entry_for(self, operation: str | None) -> int:
+    def entry_for(self, program: str) -> int:
         """Return the number of a replica that can take the request. The scheduler may run inside the API."""
-        return int(self._client.replicas_for(operation)[0] == self._node)
+        return int(self._client.replicas_of(program)[0] == self._node)
 
     async def during_hold(self, held: LabelledMessage) -> None:
         """Return when the other replicas have had their chance to do the same work."""

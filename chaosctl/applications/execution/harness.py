@@ -271,4 +271,11 @@ def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript |
         http = predict(first.templates[later], playback.transcript(), donor)
     except Unpredictable as error:
         raise Diverged(f"{later.name} cannot be sent ahead of its time: {later.scenario.explain(error)}") from None
-    return Request(later.label, playback.id, http, is_idempotent=later.is_idempotent, expected=later.expected_statuses)
+    return Request(
+        later.label,
+        later.program,
+        playback.id,
+        http,
+        is_idempotent=later.is_idempotent,
+        expected=later.expected_statuses,
+    )

@@ -123,7 +123,7 @@ class Injector:
 
     async def _send_into_failover(self, failover: Failover) -> None:
         async def send() -> None:
-            replica = failover.entry_for(self._steps[0].scenario.operation)
+            replica = failover.entry_for(self._steps[0].program)
             self._replies.append(await self._client.send(self._requests[0], replica))
 
         async with trio.open_nursery() as nursery:
@@ -161,7 +161,7 @@ class Injector:
 
         async def send(position: int) -> None:
             request = self._requests[position]
-            replica = failover.entry_for(self._steps[position].scenario.operation) if failover else position
+            replica = failover.entry_for(self._steps[position].program) if failover else position
             replies[position] = await self._client.send(request, replica, patience_s=self._hold.patience_s)
 
         async with trio.open_nursery() as nursery:

@@ -32,6 +32,7 @@ class Step:
     """A request of a scenario, and what the warm-up has learned about it."""
 
     scenario: "Scenario"
+    program: str
     label: str
     number: int
     """Its place in the first iteration."""
@@ -122,7 +123,11 @@ class Playback:
         self._client = client
         self._hang_ns = hang_ns
         self._request_count = 0
-        self.iteration = None if scenario.operation else Iteration(workload, nursery, client.tunnel, client.relay.guard)
+        self.iteration = (
+            None
+            if scenario.operation
+            else Iteration(client.system, workload, nursery, client.tunnel, client.relay.guard)
+        )
         self.id = self.iteration.id if self.iteration else str(uuid4())
         client.ids.add(self.id)
 
@@ -132,7 +137,7 @@ class Playback:
 
     def transcript(self) -> Transcript:
         exchanges = {step.number: (each.http, each.response) for step, each in self.requests.items() if each.http}
-        return Transcript(self.id, exchanges)
+        return Transcript(self.id, exchanges, self.iteration.addresses if self.iteration else {})
 
     async def discover_steps(self) -> list[Step]:
         """Pass on all requests, and return them as steps. Raises Diverged if the scenario hangs."""
@@ -140,21 +145,25 @@ class Playback:
         while requests := await self._next_group(is_first=not steps):
             group = len(steps)
             for each in requests:
-                step = Step(self._scenario, each.name, len(steps), group, each.is_safe, each.is_idempotent)
+                step = Step(
+                    self._scenario, each.program, each.name, len(steps), group, each.is_safe, each.is_idempotent
+                )
                 sent_ns = self._client.clock.now_ns()
                 step.outage_status = (await self.pass_on(each, None)).outage_status
                 step.first_writes.update(*(message.writes for message in self._client.messages_since(sent_ns)))
                 steps.append(step)
         return steps
 
-    async def go_to(self, target: Step, *, work_timeout_ns: int = 0) -> Request:
+    async def go_to(self, target: Step, replica: int = 0, *, work_timeout_ns: int = 0) -> Request:
         """Pass on all that comes before a step, and return its request.
 
         Raises Diverged at an unusual answer. With `work_timeout_ns`, it also does so if work takes longer than that.
+        `replica` gets the requests to other programs than that of the step.
         """
         for step in takewhile(lambda each: each is not target, self._scenario.steps):
             if request := await self.take(step):
-                reply = await self.pass_on(request, step, work_timeout_ns=work_timeout_ns)
+                number = 0 if step.program == target.program else replica
+                reply = await self.pass_on(request, step, number, work_timeout_ns=work_timeout_ns)
                 if reply.status != step.status and (reply.is_error or not step.is_safe):
                     raise Diverged(f"{step.name} got {reply.text}", is_refusal=reply.row.refused)
         if request := await self.take(target):
@@ -253,7 +262,8 @@ class Playback:
 
     def _operation(self) -> Request:
         name = self._scenario.operation or ""
-        return Request(name, self.id, is_idempotent=bool(self._client.system.operations()[name].retries))
+        program = next(each for each, table in self._client.system.services.items() if name in table.operations)
+        return Request(name, program, self.id, is_idempotent=bool(self._client.system.operations()[name].retries))
 
     async def _has_request(self, iteration: Iteration) -> bool:
         """Wait for a request or the end of the iteration. Raises Diverged if neither comes."""

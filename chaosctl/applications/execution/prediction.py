@@ -65,6 +65,8 @@ class Transcript(NamedTuple):
 
     id: str
     exchanges: Mapping[int, tuple[RelayedRequest, Response | None]]
+    addresses: Mapping[str, str] = {}
+    """Where it reaches each program. Its requests have that in their Host header."""
 
 
 class Unpredictable(Exception):
@@ -285,6 +287,7 @@ def _encoded_login(header: str) -> str:
 def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
     """Return the fields of the messages before the request of a step, and each word of them."""
     fields = {_Source(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
+    fields |= {_Source(0, is_answer=False, name=f"{name} address"): at for name, at in transcript.addresses.items()}
     for number, (_request, response) in transcript.exchanges.items():
         if response:
             head = [(name.decode("latin-1"), value) for name, value in response.headers.items() if name != b"date"]

@@ -96,7 +96,7 @@ class Probes:
         unserved = []
         for step in self._last_steps:
             try:
-                for replica in range(len(self._client.replicas_for(step.scenario.operation))):
+                for replica in range(max(len(self._client.replicas_of(each.program)) for each in step.scenario.steps)):
                     await self._probe(step, replica, work_timeout_ns)
             except Diverged as error:
                 # Trials send so many requests that a healthy application may sell out.
@@ -107,7 +107,7 @@ class Probes:
 
     async def _probe(self, step: Step, replica: int, work_timeout_ns: int) -> None:
         with closing(self._harness.start(step.scenario)) as playback:
-            request = await playback.go_to(step, work_timeout_ns=work_timeout_ns)
+            request = await playback.go_to(step, replica, work_timeout_ns=work_timeout_ns)
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
         if self._harness.reference.has_failed(step.name, self._harness.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)

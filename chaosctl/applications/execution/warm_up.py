@@ -340,10 +340,12 @@ class WarmUpRun:
         usual = usual_messages([_relevant_messages(step, each) for each in runs], self._client)
         messages = {str(message): message for message in usual}
         resized = [table for table, count in self._rows_of_first_run.items() if count]
+        program = self._client.system.services[step.program]
         return KnownRequest(
             name=step.name,
             status=step.status,
             is_operation=bool(step.scenario.operation),
+            is_only_passed_on=(program.stub or program.leave_out) and not (program.entry or step.scenario.operation),
             is_safe=step.is_safe,
             is_idempotent=step.is_idempotent,
             is_async=step.is_async,
@@ -364,6 +366,7 @@ class WarmUpRun:
     async def _find_neighbours(self, scenario: Scenario) -> None:
         sizes = Counter(step.group for step in scenario.steps)
         steps = [step for step in scenario.steps if step.commits or not step.is_safe or sizes[step.group] > 1]
+        steps = [step for step in steps if not self._warm_up.request(step.name).is_only_passed_on]
         for position, step in enumerate(steps):
             request = self._warm_up.request(step.name)
             for later in steps[position + 1 : position + 1 + NEIGHBOURS]:
@@ -395,7 +398,7 @@ class WarmUpRun:
         system = application.experiment.system
         queries = application.queries
         readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
-        called = {*system.client_facing_services(), *(dest for _, dest in self._client.links)}
+        called = {*(step.program for step in self._harness.steps()), *(dest for _, dest in self._client.links)}
         for name, nodes in system.replicas().items():
             table = system.services[name]
             service = KnownService(role="api" if name in called else "worker", replicas=len(nodes))

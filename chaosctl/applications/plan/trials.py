@@ -66,7 +66,7 @@ def thorough_additions(
 def _planners(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[RequestPlanner]:
     """Return a planner for each request that may change data, by its method or by what it was seen to do."""
     planners = []
-    for request in requests:
+    for request in (each for each in requests if not each.is_only_passed_on):
         planner = RequestPlanner(warm_up, request)
         has_commits = any(message.commits for message in planner.messages)
         if not request.is_safe or has_commits or planner.stub_calls or request.neighbours:

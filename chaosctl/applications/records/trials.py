@@ -196,6 +196,8 @@ class KnownRequest(Record, kw_only=True):
     """Of its usual answer."""
     is_operation: bool = False
     """Whether it is an entry of `operations`, which has one ID for all its effects."""
+    is_only_passed_on: bool = False
+    """Whether the scenario sends it to a stub, or to a service that is left out. It gets no trials."""
     is_safe: bool = False
     """Whether its method promises to change nothing."""
     is_idempotent: bool = False

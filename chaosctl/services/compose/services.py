@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -81,7 +82,7 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     if system.get("services", {}) != own_tables:  # Something there is no table, which validation reports.
         return
     tables = {name: _merge(table, own_tables.get(name, {})) for name, table in derived_tables.items()}
-    _add_http_addresses(tables, services, diagnostics)
+    _add_http_addresses(tables, services, data.get("workload"), diagnostics)
     _link_unmentioned_services(tables)
     for name in programs_among(tables):
         _add_command_before_start(name, tables, own_tables.get(name, {}).get("start_timeout", ONCE_TIMEOUT))
@@ -278,7 +279,7 @@ def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_tim
 
 
 def _add_http_addresses(
-    tables: dict[str, TomlTable], services: dict[str, ComposeService], diagnostics: Diagnostics
+    tables: dict[str, TomlTable], services: dict[str, ComposeService], workload: object, diagnostics: Diagnostics
 ) -> None:
     """Give `ready` to each service with requests. If there is none, give it to the one that publishes an HTTP port."""
     for name, table in tables.items():
@@ -286,10 +287,15 @@ def _add_http_addresses(
         if any(table.get(key) for key in ("operations", "setup", "entry")) and len(addresses) == 1:
             table.setdefault("ready", addresses[0])
     programs = programs_among(tables)
-    if not programs or any({"operations", "ready", "entry"} & tables[name].keys() for name in programs):
+    has_entry = any({"operations", "ready", "entry"} & tables[name].keys() for name in programs)
+    addressed = {each["word"]: each["port"] for each in placeholders(workload) if each["port"]}
+    for name in addressed.keys() & tables.keys():
+        if not tables[name].get("kind"):
+            tables[name].setdefault("ready", f"http://{{listen:{addressed[name]}}}")
+    choices = [choice for choice in entry_choices(tables, services) if choice.service not in addressed]
+    if not programs or has_entry or (addressed.keys() & programs and not choices):
         return
 
-    choices = entry_choices(tables, services)
     if len(choices) == 1:
         tables[choices[0].service]["ready"] = choices[0].ready
         return

@@ -20,12 +20,12 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.experiment.model import SystemTable
-from chaosctl.experiment.placeholders import placeholders
 from chaosctl.services.containers import anchor
 from chaosctl.services.containers.container import Container
 from chaosctl.services.containers.engine import ContainerSignals
 from chaosctl.services.containers.name_server import NameServer
 from chaosctl.services.containers.project import Containers
+from chaosctl.services.experiment.connections import scenario_addresses
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Carrier, Run
 from chaosctl.services.linux.scenario_network import Forward, isolating_scenarios
@@ -175,21 +175,22 @@ class ContainerProxy(Carrier):
     def _isolating_scenarios(self, system: SystemTable) -> AbstractContextManager[None]:
         """Have the ports that the user's project publishes lead to this run. Raises RunError."""
         project = self._containers.project
-        http_ports: dict[int, None] = {}  # A set, in order.
+        http_ports: dict[int, str] = {}
         forwards: dict[int, Forward] = {}
         for name, (node, *_others) in system.replicas().items():
             table = system.services[name]
-            entry_ports = [match["port"] for match in placeholders(table.ready)] if table.entry else []
+            is_tested = not (table.stub or table.leave_out)
             for port in project.services[node].host_ports:
-                if str(port.target) in entry_ports:
-                    http_ports[port.number] = None
+                if is_tested and f"{name}:{port.target}" in scenario_addresses(system):
+                    http_ports[port.number] = name
                 else:
                     forwards[port.number] = partial(self._serve_scenario, node, port.target)
         # Also those of skipped services.
         all_ports = [port for service in project.original.services.values() for port in service.host_ports]
         real = [Address(port.host, port.number) for port in all_ports]
         forwards = {number: forward for number, forward in forwards.items() if number not in http_ports}
-        return isolating_scenarios(list(http_ports), forwards, real, is_wanted=system.scenario_network != "shared")
+        is_wanted = system.scenario_network != "shared"
+        return isolating_scenarios(system.http_programs(), http_ports, forwards, real, is_wanted=is_wanted)
 
     async def _serve_scenario(self, node: str, port: int, stream: trio.SocketStream) -> None:
         """Pass a connection to a published port on, such as that of a fixture to the database."""

@@ -84,8 +84,8 @@ class OwnRequestsDeployment(ServiceDeployment):
     async def _add_scenario(self) -> Attempt:
         """Warm up the scenario, and return how to run one more iteration. Raises RunError if it is not usable."""
         parts = self.parts
-        (nodes,) = (parts.placement[name] for name, table in parts.experiment.system.services.items() if table.entry)
         iterations = Iterations(
+            parts.experiment.system,
             parts.experiment.workload,
             self.relay,
             parts.clients,
@@ -96,7 +96,8 @@ class OwnRequestsDeployment(ServiceDeployment):
             hang_ns=parts.recovery_timeout_ns,
         )
         iterations.join_load()
-        await iterations.warm_up(nodes)
+        await iterations.warm_up()
+        nodes = iterations.nodes()
         self._workload.add_scenario(nodes)
         turns = cycle(nodes)
         return lambda: iterations.run(next(turns))

@@ -49,6 +49,16 @@ def calls(system: SystemTable, caller: str, callee: str) -> bool:
     return any(match["word"] == callee for match in _placeholders_of(service, system))
 
 
+def scenario_addresses(system: SystemTable) -> dict[str, str]:
+    """Return the addresses that a scenario can use, such as "api:8080", each with its program."""
+    return {
+        f"{name}:{match['port']}": name
+        for name in system.http_programs()
+        for match in placeholders(system.services[name].ready)
+        if match["port"]
+    }
+
+
 def has_peers(service: ServiceTable) -> bool:
     """Return whether the replicas of a service talk to each other."""
     knows_peers = any(match["word"] in ("peer", "peers", "members") for match in placeholders(service.templates()))

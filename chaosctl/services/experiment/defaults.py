@@ -27,6 +27,7 @@ from chaosctl.experiment.model import (
     ServiceTable,
     SystemTable,
 )
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.placement import with_service_names
 from chaosctl.experiment.promises import DEFAULT_CHECKS, election_checks, promised_checks
 from chaosctl.experiment.suggestions import nearest_name
@@ -155,7 +156,7 @@ def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> N
     workload = data["workload"]
     workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
     if "scenario" in workload:
-        _add_entry(data["system"], draft.system)
+        _add_entry(data["system"], draft.system, workload["scenario"])
         workload.setdefault("timeout", SCENARIO_TIMEOUT)
 
     server = draft.system.tested_server
@@ -171,14 +172,17 @@ def _add_workload(data: TomlTable, draft: Experiment, catalogue: Catalogue) -> N
         _add_program_workload(data, draft)
 
 
-def _add_entry(raw_system: TomlTable, system: SystemTable) -> None:
-    """Choose the program that gets the requests of the scenario, if the file does not and only one can.
+def _add_entry(raw_system: TomlTable, system: SystemTable, scenario: object) -> None:
+    """Choose the program at the scenario's BASE_URL, if the file does not and only one can.
 
-    It must serve HTTP. Of several, it is the one that no other program calls.
+    It must serve HTTP. Of several, it is the one that no other program calls, and whose address the scenario lacks.
+    A scenario that has the addresses of them all needs no BASE_URL, so any will do.
     """
     programs = {name: service for name, service in system.services.items() if not service.stub}
     serving = [name for name, service in programs.items() if service.serves_http]
     candidates = [name for name in serving if not any(calls(system, caller, name) for caller in programs)] or serving
+    addressed = {match["word"] for match in placeholders(scenario) if match["port"]}
+    candidates = [name for name in candidates if name not in addressed] or candidates[:1]
     tables = service_tables(raw_system)
     if len(candidates) == 1 and candidates[0] in tables and not any(table.get("entry") for table in tables.values()):
         tables[candidates[0]]["entry"] = True

@@ -48,14 +48,18 @@ NO_ENGINE = {"DOCKER_HOST": "unix:///chaosctl/keeps/docker/from/a/scenario", "DO
 class IterationNetwork:
     """Where one iteration runs. The caller must `close` it."""
 
-    http_listeners: list[socket.socket]
-    """They get the iteration's requests. The first is at BASE_URL."""
+    http_listeners: dict[socket.socket, str]
+    """They get the iteration's requests, each for one program."""
     other_listeners: dict[socket.socket, Forward] = field(default_factory=dict)
     command_prefix: list[str] = field(default_factory=list)
     environment: Mapping[str, str] = field(default_factory=dict)
     note: str = ""
     """Tells a user whose scenario fails what it could reach."""
     namespace_fd: int | None = None
+
+    def address_of(self, program: str) -> Address:
+        listener = next(each for each, name in self.http_listeners.items() if name == program)
+        return Address("127.0.0.1", listener.getsockname()[1])
 
     def close(self) -> None:
         for listener in (*self.http_listeners, *self.other_listeners):
@@ -64,33 +68,42 @@ class IterationNetwork:
             os.close(self.namespace_fd)
 
 
-def _in_machines_network() -> IterationNetwork:
-    return IterationNetwork([socket.create_server(("127.0.0.1", 0), backlog=socket.SOMAXCONN)])
+def _in_machines_network(programs: Sequence[str]) -> IterationNetwork:
+    return IterationNetwork(
+        {socket.create_server(("127.0.0.1", 0), backlog=socket.SOMAXCONN): name for name in programs}
+    )
 
 
 # No argument of `Iteration`, so that no caller can start a scenario outside its network by leaving it out.
-_make_network: ContextVar[Callable[[], IterationNetwork]] = ContextVar("make_network", default=_in_machines_network)
+_make_network: ContextVar[Callable[[], IterationNetwork] | None] = ContextVar("make_network", default=None)
 
 
-def network_for_iteration() -> IterationNetwork:
+def network_for_iteration(programs: Sequence[str]) -> IterationNetwork:
     """Return a new network inside a block of `isolating_scenarios`, or else this machine's. Raises RunError."""
-    return _make_network.get()()
+    make_network = _make_network.get()
+    return make_network() if make_network else _in_machines_network(programs)
 
 
 @contextmanager
 def isolating_scenarios(
-    http_ports: Sequence[int], forwards: Mapping[int, Forward], real_addresses: Sequence[Address], *, is_wanted: bool
+    programs: Sequence[str],
+    http_ports: Mapping[int, str],
+    forwards: Mapping[int, Forward],
+    real_addresses: Sequence[Address],
+    *,
+    is_wanted: bool,
 ) -> Iterator[None]:
     """Keep the scenarios in the block from the `real_addresses`, at which the user's own stack would listen.
 
+    `http_ports` are the published ports of the `programs`. A program without one gets a spare port.
     If networks of their own are not wanted or not possible, raise RunError whenever one of those addresses answers.
     """
     with ExitStack() as resources:
-        maker = resources.enter_context(_NetworkMaker(http_ports, forwards)) if is_wanted else None
+        maker = resources.enter_context(_NetworkMaker(programs, http_ports, forwards)) if is_wanted else None
 
         def in_shared_network() -> IterationNetwork:
             _require_silence(real_addresses, is_chosen=not is_wanted)
-            network = _in_machines_network()
+            network = _in_machines_network(programs)
             network.environment = NO_ENGINE
             return network
 
@@ -104,9 +117,10 @@ def isolating_scenarios(
 class _NetworkMaker:
     """A context manager for the child process."""
 
-    def __init__(self, http_ports: Sequence[int], forwards: Mapping[int, Forward]) -> None:
-        spare_port = next(port for port in count(FIRST_SPARE_PORT) if port not in forwards)
-        self._http_ports = list(http_ports[:MAX_PORTS]) or [spare_port]
+    def __init__(self, programs: Sequence[str], http_ports: Mapping[int, str], forwards: Mapping[int, Forward]) -> None:
+        self._http_ports = dict(islice(http_ports.items(), MAX_PORTS))
+        spare_ports = (port for port in count(FIRST_SPARE_PORT) if port not in forwards and port not in http_ports)
+        self._http_ports |= {next(spare_ports): name for name in programs if name not in self._http_ports.values()}
         self._forwards = dict(islice(forwards.items(), MAX_PORTS))
         self._ports = [*self._http_ports, *self._forwards]
         self._channel, child_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
@@ -139,7 +153,7 @@ class _NetworkMaker:
         user_options = [] if is_ours else [f"--user={user_namespace}", "--preserve-credentials"]
         ports = ", ".join(map(str, self._ports))
         return IterationNetwork(
-            http_listeners=listeners[: len(self._http_ports)],
+            http_listeners=dict(zip(listeners, self._http_ports.values(), strict=False)),
             other_listeners=dict(zip(listeners[len(self._http_ports) :], self._forwards.values(), strict=True)),
             command_prefix=["nsenter", *user_options, f"--net=/proc/{os.getpid()}/fd/{namespace_fd}", "--"],
             environment=NO_ENGINE,

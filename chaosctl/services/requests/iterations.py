@@ -3,7 +3,7 @@
 An iteration sends several requests that depend on each other, such as "create a cart, fill it, pay". So:
 
 - Recovery looks at whole iterations: after a fault, a new one must pass at each replica. An iteration stays with its
-  replica.
+  replica, and with the one of that number in every other program that it calls.
 - Metrics count each iteration with the same requests, which the warm-up has learned. If it gives up after "create a
   cart", the other two count as failed too. Further requests, such as retries and polls, are probes and do not count.
   Otherwise an outage would cost one request per iteration, and an iteration that polls for lost work would improve
@@ -14,13 +14,14 @@ from collections import Counter
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count, takewhile
 
 import trio
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import IterationFailed, ScenarioLearned
 from chaosctl.analysis.history.records import Operation
-from chaosctl.experiment.model import WorkloadTable
+from chaosctl.experiment.model import SystemTable, WorkloadTable
 from chaosctl.runner.health import Health
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -62,6 +63,7 @@ class _IterationLog:
 class Iterations:
     """Runs the iterations for `Clients`, and tells `health` how they end. `hang_ns` is how long one may be silent."""
 
+    system: SystemTable
     settings: WorkloadTable
     relay: Relay
     clients: Clients
@@ -77,6 +79,7 @@ class Iterations:
     """The statuses 4xx that the warm-up has seen. Others count as failed: a 401 may mean that a database is down."""
     _expected: dict[_Place, int] = field(default_factory=dict)
     """The statuses such as 429 or 503 that the scenario asserts."""
+    _called_programs: set[str] = field(default_factory=set)
     _max_length_s: float = float("inf")
 
     def join_load(self) -> None:
@@ -90,9 +93,16 @@ class Iterations:
         if not is_from_scenario(invocation):
             self.health.saw_outcome(invocation, node, sent_ns, row)
 
-    async def warm_up(self, nodes: tuple[str, ...]) -> None:
+    def nodes(self) -> tuple[str, ...]:
+        """Return the replicas of the called program that has the most. An iteration for each reaches all replicas."""
+        programs = self.system.http_programs()
+        called = [name for name in programs if name in self._called_programs] or programs[:1]
+        return max((tuple(self.system.replicas()[name]) for name in called), key=len)
+
+    async def warm_up(self) -> None:
         """Run the scenario a few times in a row, and learn its requests. Raises RunError if it is not usable."""
-        for number in range(max(WARM_UP_ITERATIONS, len(nodes))):
+        for number in takewhile(lambda each: each <= max(WARM_UP_ITERATIONS - 1, len(self.nodes())), count()):
+            nodes = self.nodes()  # Known only after the first iteration.
             node = nodes[number % len(nodes)]
             since_ns = self.clock.now_ns()
             with closing(self._new_iteration(node)) as iteration:
@@ -102,7 +112,8 @@ class Iterations:
                     self._usual_requests = log.sent
                     continue  # The next iteration shows the errors that are left.
                 self._require_usable(iteration, log, is_first=number == 0)
-                self._tell_health(iteration, log, node, since_ns)
+                if node in self.nodes():
+                    self._tell_health(iteration, log, node, since_ns)
             self._usual_requests = self._usual_requests & log.sent if number else log.sent
         usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
         self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
@@ -162,7 +173,16 @@ class Iterations:
         return has_passed
 
     def _new_iteration(self, node: str) -> Iteration:
-        return Iteration(self.settings, self.nursery, partial(self.relay.tunnel, node), self.relay.guard)
+        async def tunnel(program: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
+            return await self.relay.tunnel(self._replica_of(program, node), scenario, first_bytes)
+
+        return Iteration(self.system, self.settings, self.nursery, tunnel, self.relay.guard)
+
+    def _replica_of(self, program: str, node: str) -> str:
+        """Return the replica of a program that serves the iterations for `node`."""
+        replicas = self.system.replicas()
+        number = next(nodes.index(node) for nodes in replicas.values() if node in nodes)
+        return replicas[program][number % len(replicas[program])]
 
     async def _serve(
         self, iteration: Iteration, node: str, *, is_probe: bool, feigned_success: _Place | None = None
@@ -173,7 +193,9 @@ class Iterations:
 
         async def pass_on(request: Request, place: _Place, *, is_extra: bool) -> None:
             request.expected = [self._expected[place]] if place in self._expected else []
-            answer = await self.relay.send(request, node, is_probe=is_probe or is_extra, refusals=refusals)
+            self._called_programs.add(request.program)
+            replica = self._replica_of(request.program, node)
+            answer = await self.relay.send(request, replica, is_probe=is_probe or is_extra, refusals=refusals)
             response = answer.response
             if response is None or (response.is_outage and response.status not in request.expected):
                 log.errors.append(f"{request.name} got {answer.text}")

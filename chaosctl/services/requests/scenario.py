@@ -2,11 +2,11 @@
 
     scenario --> BASE_URL, a port of this iteration --> the runner --> adapter --> the application
 
-Each iteration has its own port and its own ID. A request waits here until the runner passes it on, so the runner
-decides the order of the requests of all iterations. It may also send one twice. The scenario gets only one response to
-each.
+Each iteration has its own ID, and its own port for each program that serves HTTP. BASE_URL is that of the entry. A
+request waits here until the runner passes it on, so the runner decides the order of the requests of all iterations. It
+may also send one twice. The scenario gets only one response to each.
 
-Under Compose, each iteration also has its own network, in which the project's published HTTP port is that port.
+Under Compose, each iteration also has its own network, in which the project's published HTTP ports are those ports.
 """
 
 import os
@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
@@ -28,10 +29,10 @@ import h11
 import msgspec
 import trio
 
-from chaosctl.experiment.model import WorkloadTable
-from chaosctl.experiment.placeholders import fill_text
+from chaosctl.experiment.model import SystemTable, WorkloadTable
+from chaosctl.experiment.placeholders import fill_text, placeholders
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES, RelayedRequest, Response
-from chaosctl.services.linux.addresses import Address
+from chaosctl.services.experiment.connections import scenario_addresses
 from chaosctl.services.linux.scenario_network import Forward, network_for_iteration
 from chaosctl.services.requests.logs import FailsWithoutFault, LogMark
 from chaosctl.services.requests.scenario_guard import ScenarioGuard
@@ -57,8 +58,8 @@ CONNECTION_HEADERS = frozenset(
 
 _GRAPHQL_OPERATION = re.compile(r"(?:(?:^|[}\n])\s*(query|mutation)\b\s*(\w*)[^{]{0,2000}|^\s*)\{\s*(\w+)")
 
-Tunnel = Callable[[trio.SocketStream, bytes], Awaitable[bool]]
-"""`Relay.tunnel` for one node."""
+Tunnel = Callable[[str, trio.SocketStream, bytes], Awaitable[bool]]
+"""`Relay.tunnel` for a node of the program with that name."""
 
 
 @dataclass(eq=False)
@@ -66,7 +67,8 @@ class Request:
     """A request of a scenario, or an operation of the file."""
 
     name: str
-    """Such as `POST /orders/*/pay`: the same in every iteration."""
+    """Such as `POST /orders/*/pay`: the same in every iteration. It ends like `at stock` unless the entry gets it."""
+    program: str
     key: str
     """The ID of its iteration, or of the operation."""
     http: RelayedRequest | None = None
@@ -109,7 +111,9 @@ class Request:
 class Iteration:
     """One run of the scenario. It serves its port in `nursery` until `close`. Raises RunError if it cannot start."""
 
-    def __init__(self, workload: WorkloadTable, nursery: trio.Nursery, tunnel: Tunnel, guard: ScenarioGuard) -> None:
+    def __init__(
+        self, system: SystemTable, workload: WorkloadTable, nursery: trio.Nursery, tunnel: Tunnel, guard: ScenarioGuard
+    ) -> None:
         # A letter first, to be a valid name everywhere. A digit next, so that labels show the ID as `*`.
         self.id = f"u{secrets.randbelow(10)}{secrets.token_hex(7)}"
         self.requests: deque[Request] = deque()
@@ -127,12 +131,18 @@ class Iteration:
         self._first_failed_request: Request | None = None
         self._scope = trio.CancelScope()
         self._output = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`.
-        self._network = network = network_for_iteration()
-        address = Address("127.0.0.1", network.http_listeners[0].getsockname()[1])
-        url = f"http://{address.host}:{address.port}"
+        programs = system.http_programs()
+        self._entry = programs[0]
+        self._network = network = network_for_iteration(programs)
+        addresses = {name: network.address_of(name) for name in programs}
+        self.addresses = {name: f"{host}:{port}" for name, (host, port) in addresses.items()}
+        """Where this iteration reaches each program."""
+        url = f"http://{self.addresses[self._entry]}"
+        values = {placeholder: self.addresses[name] for placeholder, name in scenario_addresses(system).items()}
         own_variables = {"BASE_URL": url, "CHAOSCTL_ID": self.id, "no_proxy": "127.0.0.1,localhost"}
-        environment = {**os.environ, **network.environment, **own_variables, **ancestor_variables(os.getpid())}
-        command = [fill_text(word, {"url": url, "id": self.id}) for word in workload.scenario or []]
+        environment = {**os.environ, **_usable_variables(system.environment, values), **network.environment}
+        environment |= own_variables | ancestor_variables(os.getpid())
+        command = [fill_text(word, values | {"url": url, "id": self.id}) for word in workload.scenario or []]
         words = expand(command, variables=environment)
         if setpriv := shutil.which("setpriv"):  # It ends the scenario even if the supervisor is killed with us.
             words = [setpriv, "--pdeathsig", "KILL", "--", *words]
@@ -149,7 +159,7 @@ class Iteration:
             )
 
         try:
-            self._process = guard.start(popen, address)
+            self._process = guard.start(popen, addresses.values())
         except OSError as error:
             network.close()
             raise RunError(f"workload.scenario cannot start: {error.strerror}.") from error
@@ -223,25 +233,29 @@ class Iteration:
             )
         return ""
 
-    # The HTTP server at its port.
+    # The HTTP server at its ports.
 
     async def _accept(self) -> None:
-        handlers: dict[socket.socket, Forward] = dict.fromkeys(self._network.http_listeners, self._serve)
+        handlers: dict[socket.socket, Forward] = {
+            listener: partial(self._serve, program) for listener, program in self._network.http_listeners.items()
+        }
         with closing(self._network), self._scope:
             async with trio.open_nursery() as nursery:
                 for listening_socket, handle in (handlers | self._network.other_listeners).items():
                     nursery.start_soon(_accept_at, listening_socket, handle, nursery)
 
-    async def _serve(self, stream: trio.SocketStream) -> None:
+    async def _serve(self, program: str, stream: trio.SocketStream) -> None:
         connection = h11.Connection(h11.SERVER)
         with suppress(h11.ProtocolError, trio.BrokenResourceError):
             while http := await _receive(stream, connection):
                 if isinstance(http, bytes):
                     self._has_websocket = True
-                    if not await self._tunnel(stream, http):
+                    if not await self._tunnel(program, stream, http):
                         self.has_lost_websocket = True
                     break
-                request = _as_request(http, self.id)
+                request = _as_request(http, program, self.id)
+                if program != self._entry:  # Two programs may have the same path.
+                    request.name += f" at {program}"
                 self.requests.append(request)
                 self._all_requests.append(request)
                 async with trio.open_nursery() as nursery:
@@ -265,6 +279,15 @@ class Iteration:
             self._was_kept_waiting = not request.is_under_way
 
 
+def _usable_variables(environment: dict[str, str], values: dict[str, str]) -> dict[str, str]:
+    """Return the variables filled in, without those that need another value, such as the address of a database."""
+    return {
+        name: expand(fill_text(text, values))
+        for name, text in environment.items()
+        if all(match["name"] in values for match in placeholders(text))
+    }
+
+
 async def _accept_at(listening_socket: socket.socket, handle: Forward, nursery: trio.Nursery) -> None:
     free_connections = trio.Semaphore(MAX_CONNECTIONS)
 
@@ -279,12 +302,12 @@ async def _accept_at(listening_socket: socket.socket, handle: Forward, nursery: 
             nursery.start_soon(serve, await listener.accept())
 
 
-def _as_request(http: RelayedRequest, iteration_id: str) -> Request:
+def _as_request(http: RelayedRequest, program: str, iteration_id: str) -> Request:
     path = mask_name(urlsplit(http.target).path.encode())
     has_key = idempotency_key((name.encode(), b"set") for name in http.headers) is not None
     kind, operation = _graphql_operation(http.body)
     name = f"{http.method} {path} {operation}".rstrip()
-    return Request(name, iteration_id, http, is_idempotent=has_key, is_query=kind == "query")
+    return Request(name, program, iteration_id, http, is_idempotent=has_key, is_query=kind == "query")
 
 
 def _graphql_operation(body: bytes) -> tuple[str, str]:

@@ -8,7 +8,7 @@ import errno
 import os
 import subprocess
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 
 import trio
@@ -59,7 +59,7 @@ class ScenarioGuard:
         self._is_active = bool(experiment.workload.scenario) and has_programs and can_filter()
         self._journal = journal
         self._notes: defaultdict[tuple[Finding, str], set[str]] = defaultdict(set)
-        self._base_addresses: set[Destination] = set()
+        self._program_addresses: set[Destination] = set()
         self._outside: set[Destination] = set()
         boundary = Boundary(frozenset(), system.allow, has_private_network=False, reports_peers=False)
         self._destinations = Destinations(
@@ -68,13 +68,15 @@ class ScenarioGuard:
         self._starter = ThreadPoolExecutor(1)
         self._filter_fd: int | None = None
 
-    def start(self, popen: Callable[[], subprocess.Popen[bytes]], base_address: Address) -> subprocess.Popen[bytes]:
-        """Start an iteration, whose BASE_URL is at `base_address`."""
+    def start(
+        self, popen: Callable[[], subprocess.Popen[bytes]], addresses: Iterable[Address]
+    ) -> subprocess.Popen[bytes]:
+        """Start an iteration, which reaches the programs at these addresses."""
         if not self._is_active:
             return popen()
         if self._filter_fd is None:  # The run is ending.
             raise OSError(errno.ECANCELED, os.strerror(errno.ECANCELED))
-        self._base_addresses.add(base_address)
+        self._program_addresses.update(addresses)
         return self._starter.submit(popen).result()
 
     def keeps_an_iteration_waiting(self) -> bool:
@@ -100,7 +102,7 @@ class ScenarioGuard:
         destination = call.destination
         if not call.is_readable:
             self._note(UNREADABLE, "")
-        if destination is None or destination in self._base_addresses or self._destinations.is_harmless(destination):
+        if destination is None or destination in self._program_addresses or self._destinations.is_harmless(destination):
             answer(filter_fd, call)
         elif error_number := await trio.to_thread.run_sync(error_without_server, destination):
             answer(filter_fd, call, error_number)

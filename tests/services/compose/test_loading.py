@@ -268,6 +268,15 @@ def test_the_port_that_is_taken_or_advised_first_is_the_applications(services, e
     assert system.services[entry].ready == f"http://{{listen:{port}}}"
 
 
+@pytest.mark.parametrize("api", ["{url}", "{api:8000}"])
+def test_a_scenario_can_call_each_service_that_it_names(api):
+    write_project({"api": {"image": "own", "ports": ["8000"]}, "stock": {"image": "own", "ports": ["9000"]}})
+
+    system = load_file("compose.yaml", catalogue(), [f'workload.scenario=["curl", "{api}", "{{stock:9000}}"]']).system
+
+    assert system.http_programs() == ["api", "stock"]
+
+
 def test_the_advice_invents_no_port():
     write_project({"api": {"image": "own"}})
 

@@ -107,6 +107,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         ('system.environment.BROKER="{brokr:6379}"', 'Did you mean "broker:6379"'),
         ("system.services.db.kind=postgres", 'Did you mean "postgresql"'),
         ('workload.scenario=["test", "{uri}"]', 'Did you mean "url"'),
+        ('workload.scenario=["test", "{db:5432}"]', "a scenario sends only HTTP"),
         ("system.services.api.entry=true", "needs workload.scenario"),
         ('expect.accept={ "order, race: stock" = "WHY" }', "needs the reason"),
         ("system.services.broker.replicas=2", "must be 1"),

@@ -12,7 +12,7 @@ TWO = "query Cart { cart { id } }\nmutation Pay { pay { id } }"
 
 def request_with(body, target="/graphql"):
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
-    return _as_request(RelayedRequest("POST", target, {}, data), "u1aaaaaaaaaaaaaa")
+    return _as_request(RelayedRequest("POST", target, {}, data), "api", "u1aaaaaaaaaaaaaa")
 
 
 @pytest.mark.parametrize(

@@ -58,9 +58,13 @@ class WriteCoverage:
         """Add one instance, with its trials. `tested` names the requests that the plan has trials for."""
         warm_up = reference.warm_up
         requests = [request for request in warm_up.requests if request.name in tested]
-        untested_reads = [each.name for each in warm_up.requests if each.is_safe and each.name not in tested]
-        if untested_reads:
-            self.notes.append(f"Faults in {join_names(untested_reads)}.")
+        untested = [
+            each.name
+            for each in warm_up.requests
+            if (each.is_safe or each.is_only_passed_on) and each.name not in tested
+        ]
+        if untested:
+            self.notes.append(f"Faults in {join_names(untested)}.")
         self.gaps += unread_stores(reference, tested)
         self.gaps += _unseen_jobs(reference, requests)
         self._add_requests_without_changes(reference, requests)

@@ -18,6 +18,7 @@ from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import APPLICATION_KEYS, Scope
+from chaosctl.services.experiment.connections import scenario_addresses
 from chaosctl.services.experiment.systems import LoadSystem, system_loader
 from chaosctl.services.experiment.validation.requests import check_placeholders
 
@@ -68,7 +69,7 @@ def _sources_of(service: ServiceTable, load_system: LoadSystem) -> tuple[str, ..
 
 
 def _check_scenario(scope: Scope) -> None:
-    """Check that one program gets the requests of the scenario, and that the keys for a scenario have one."""
+    """Check that the scenario can reach the programs that it names, and that the keys for a scenario have one."""
     workload = scope.experiment.workload
     services = scope.experiment.system.services
     entries = [name for name, service in services.items() if service.entry]
@@ -81,15 +82,19 @@ def _check_scenario(scope: Scope) -> None:
         return
 
     path = ("workload", "scenario")
-    for placeholder in placeholders(workload.scenario):
-        if placeholder["name"] not in SCENARIO_PLACEHOLDERS:
-            problem = unknown_name_text("placeholder", placeholder["name"], SCENARIO_PLACEHOLDERS)
+    valid = [*SCENARIO_PLACEHOLDERS, *scenario_addresses(scope.experiment.system)]
+    for placeholder in (each for each in placeholders(workload.scenario) if each["name"] not in valid):
+        if placeholder["word"] in services and placeholder["port"]:
+            problem = f"cannot reach {placeholder[0]}: a scenario sends only HTTP, to the port in a program's `ready`."
+            scope.diagnostics.add(path, f"{problem} Valid: {join_names(valid)}.")
+        else:
+            problem = unknown_name_text("placeholder", placeholder["name"], valid)
             scope.diagnostics.add(path, f"{problem} Write {{{placeholder[0]}}} to pass the text on.")
     serving = [name for name, service in services.items() if service.serves_http and not service.stub]
     if not serving:
         scope.diagnostics.add(path, 'needs a program with `ready`, such as "http://{listen:8080}/".', at_key=True)
     elif len(entries) != 1 or entries[0] not in serving:
-        problem = f"needs entry = true in the one service that gets its requests. Valid: {join_names(serving)}."
+        problem = f"needs entry = true in the one service that is at its $BASE_URL. Valid: {join_names(serving)}."
         scope.diagnostics.add(path, problem, at_key=True)
 
 

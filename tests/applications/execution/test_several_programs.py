@@ -1,0 +1,90 @@
+"""A scenario may call several programs, even at the same path, and each request is tested at its own program."""
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from chaosctl.services.linux.scenario_network import isolating_scenarios, network_for_iteration
+from chaosctl.support.errors import ExitCode
+from tests.applications.execution.test_explore_application import explore, run_chaosctl
+from tests.applications.execution.test_scenarios import require
+from tests.services.requests.test_application import with_program
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
+
+# The program that BUG names reads a counter and writes it back without a lock, so a race loses an update.
+PROGRAM = """
+import fcntl, http.server, os, sys, redis
+
+name, port = sys.argv[1:]
+store = redis.Redis.from_url(os.environ["STORE"])
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self):
+        with open(f"{name}.lock", "w") as lock:
+            if name != os.environ["BUG"]:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            if name != "bank":
+                store.set(name, int(store.get(name) or 0) + 1)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(name.encode())
+
+http.server.ThreadingHTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
+"""
+
+SCENARIO = """set -e
+test -z "$STORE"
+test "$(curl -fsX POST "$BANK_URL/accounts")" = bank
+test "$(curl -fsX POST "$1/accounts")" = points
+test "$(curl -fsX POST "$BASE_URL/accounts")" = cash
+"""
+
+WALLET = """name = "wallet"
+settle = "1s"
+workload.scenario = ["sh", "scenario.sh", "http://{points:80}"]
+system.environment = { BUG = "points", STORE = "redis://{store:6379}", BANK_URL = "http://{bank:80}" }
+[system.services]
+store = { kind = "redis" }
+bank = { start = [PROGRAM, "bank", "{port:80}"], ready = "http://{listen:80}/", stub = true }
+points = { start = [PROGRAM, "points", "{port:80}"], ready = "http://{listen:80}/", replicas = 2 }
+cash = { start = [PROGRAM, "cash", "{port:80}"], ready = "http://{listen:80}/" }
+"""
+
+
+@pytest.fixture
+def wallet():
+    require("redis")
+    Path("program.py").write_text(PROGRAM)
+    Path("scenario.sh").write_text(SCENARIO)
+    Path("wallet.toml").write_text(with_program(Path("program.py").absolute(), WALLET))
+    return Path("wallet.toml")
+
+
+@pytest.mark.conformance
+def test_a_bug_is_found_in_the_program_that_has_it_and_its_regression_test_fails_until_the_fix(wallet):
+    (finding,) = explore(wallet, "--only=points", "--limit=3")["findings"]
+    assert (finding["verdict"], finding["requests"]) == ("fail", ["POST /accounts at points"])
+    assert run_chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
+
+    wallet.write_text(wallet.read_text().replace('BUG = "points"', 'BUG = "none"'))
+    assert run_chaosctl("run", finding["file"]).returncode == ExitCode.PASSED
+
+
+def test_a_load_reaches_every_replica_of_every_program(wallet):
+    process = run_chaosctl("run", wallet, "--set=faults=[]", "--set=duration=1s", "--set=workload.rate=3")
+    assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN), process.stdout + process.stderr
+    for node in ("bank", "cash", "points-1", "points-2"):
+        assert any("POST /accounts" in log.read_text() for log in Path("results").glob(f"*/*/nodes/{node}/*.log"))
+
+
+def test_under_compose_each_program_has_a_port_of_its_own_even_if_it_publishes_none():
+    programs = ["api", "stock", "mail"]
+    with (
+        isolating_scenarios(programs, {9000: "stock"}, {}, [], is_wanted=True),
+        closing(network_for_iteration(programs)) as network,
+    ):
+        ports = {name: network.address_of(name).port for name in programs}
+        assert len(set(ports.values())) == len(programs)
+        assert ports["stock"] == 9000 or network.namespace_fd is None
