@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import NO_WORKLOAD, Experiment
 from chaosctl.experiment.toml.positions import path_text
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.runner.recording.lateness import TimeLimit
@@ -143,6 +144,7 @@ class ServicesSubject(Subject):
             timeout_warning=warning,
             has_clients=self.workload_kind != NO_WORKLOAD,
             has_terms=self.experiment.system.has_terms,
+            event_captions=_leader_captions(self.experiment) if info.leader_event else {},
             sees_messages=False,
             repairs_loss=True,
             server_nodes=tuple(servers),
@@ -155,6 +157,17 @@ class ServicesSubject(Subject):
     def versions(self) -> dict[str, str]:
         version = self.system_class.version()
         return {"system": version} if version else {}
+
+
+def _leader_captions(experiment: Experiment) -> dict[str, str]:
+    """Return the words for the adapter's events. Without them, diagrams would show the fields about its polling."""
+    became_leader, stepped_down = LEADER_EVENTS
+    return {
+        became_leader: "leads (term {term})" if experiment.system.has_terms else "leads",
+        stepped_down: "steps down",
+        LEADER_SILENT: "does not answer",
+        LEADER_CONFIRMED: "answers again",
+    }
 
 
 def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
