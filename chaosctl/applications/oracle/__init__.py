@@ -12,8 +12,9 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
 
 1. `rules/endings.py` lists the correct ways to end. The request was sent once and succeeded, so its only *ending* is
    that of the reference run. The new row in `votes` matches. The step of +2 is *surplus*, and that of +1 is *missing*.
-2. `rules/tolerances.py` takes away harmless differences, such as a job that counts its attempts. No rule applies, and
-   `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*.
+2. `rules/tolerances.py` takes away harmless differences, such as a cache that is empty. No rule applies, and
+   `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*. Had the request
+   created that row itself, `rules/bookkeeping.py` would ask whether the column only counts attempts.
 3. `rules/invariants.py` checks each invariant. `changes_match_an_ending` returns the *anomaly* `TOO_MUCH`.
 4. `wording/symptoms.py` puts the anomaly into words, which makes it a *symptom*:
 
@@ -38,7 +39,8 @@ A title that only states a difference, as the one above does, or what "the faile
     "it gave up"                      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
     "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
 
-Why a difference in rows is only a question is decided by `Tolerances.without_doubtful` in `rules/tolerances.py`.
+Why a difference in rows is only a question is decided by `Tolerances.without_doubtful` in `rules/tolerances.py`, and
+for single columns by `find_other_values` in `rules/bookkeeping.py`.
 
 The files
 ---------
@@ -50,6 +52,7 @@ The files
         anomalies.py      what a violated invariant returns
         endings.py        the correct ways to end, and the closest of them
         tolerances.py     the differences that are harmless, and those that only the user can judge
+        bookkeeping.py    the one question about columns such as a retry counter, and the line for an audit table
         aborts.py         whether an aborted transaction explains a difference
         leftovers.py      which rows such a transaction may leave
         statuses.py       which status values mean done, unfinished and aborted

@@ -6,10 +6,14 @@ The result is never stored with the trial. Every report computes it again, from 
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.bookkeeping import find_extra_tables, find_other_values
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import find_anomalies, tests_data
+from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES, find_anomalies, tests_data
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
@@ -60,8 +64,9 @@ def judge_trials(recording: Recording, ignore: Sequence[str]) -> JudgedRun:
 
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
-    analysis = TrialAnalysis(trial, reference)
-    symptoms = find_symptoms(analysis)
+    analysis, symptoms = find_symptoms(trial, reference)
+    in_question = [column for symptom in symptoms for column in symptom.columns]
+    symptoms = [_with_extra_tables(symptom, analysis, in_question) for symptom in symptoms]
     ending = _ending(analysis)
     if symptoms or trial.not_injected_reason:
         return Judgement(trial, symptoms, remarks=[], ending=ending)
@@ -69,14 +74,31 @@ def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     return Judgement(trial, symptoms, remarks, ending, half_done=half_done_before_retry(analysis))
 
 
-def find_symptoms(analysis: TrialAnalysis) -> list[Symptom]:
-    """Return all that is wrong with a trial: first what is proven, and last the questions."""
-    symptoms = []
+def find_symptoms(trial: Trial, reference: ReferenceBehavior) -> tuple[TrialAnalysis, list[Symptom]]:
+    """Return the analysis of a trial, and all that is wrong: first what is proven, and last the questions.
+
+    If the user is asked about some columns, the analysis and all other symptoms leave them out.
+    """
+    analysis, symptoms = TrialAnalysis(trial, reference), []
+    if tests_data(trial) and not trial.in_doubt and (other_values := find_other_values(analysis)):
+        question = symptom_of(Anomaly(OTHER_VALUES, rows=other_values.rows), analysis)
+        symptoms.append(replace(question, columns=other_values.columns))
+        analysis = other_values.rest
     for anomaly in find_anomalies(analysis):
         symptom = symptom_of(anomaly, analysis)
         if not _follows_from_being_stuck(symptom, analysis.trial):
             symptoms.append(symptom)
-    return sorted(symptoms, key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
+    return analysis, sorted(symptoms, key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
+
+
+def _with_extra_tables(symptom: Symptom, analysis: TrialAnalysis, in_question: list[str]) -> Symptom:
+    is_about_own_rows = symptom.kind in ("race", "doubled", "lost", "half done", "not undone", "extra", "instead")
+    if symptom.kind == "undone":  # A log's entry about a retry looks a little like an abort.
+        is_about_own_rows = not any(diff.abort and diff.abort.is_evident for diff in analysis.diffs)
+    if not (is_about_own_rows and symptom.differences):
+        return symptom
+    tables, columns = find_extra_tables(analysis)
+    return replace(symptom, extra_tables=tables, columns=in_question + columns) if tables else symptom
 
 
 def _follows_from_being_stuck(symptom: Symptom, trial: Trial) -> bool:

@@ -61,9 +61,9 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[T
 def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
 def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
     """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
-    analysis = TrialAnalysis(trial, reference)
-    symptoms = find_symptoms(analysis)
-    if may_wait and (wait := _reason_to_wait(analysis, symptoms[0] if symptoms else None)):
+    analysis, symptoms = find_symptoms(trial, reference)
+    awaited = next((each for each in symptoms if each.kind != "other values"), None)  # Such rows are finished.
+    if may_wait and (wait := _reason_to_wait(analysis, awaited)):
         return wait
 
     is_undone = bool(tests_data(trial) and analysis.closest and analysis.closest.abort)

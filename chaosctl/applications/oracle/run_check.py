@@ -10,7 +10,7 @@ from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
-from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, suspect_of
+from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, ignore_line, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
@@ -35,17 +35,23 @@ class Changes:
                 if not is_answered:
                     suspects.append(suspect)
         if suspects:
-            return _report(suspects)
+            return _report(suspects, recording.info.ignored_changes)
         return _pass_if_tested(reference)
 
 
-def _report(suspects: list[Suspect]) -> CheckResult:
+def _report(suspects: list[Suspect], ignored: tuple[str, ...]) -> CheckResult:
     """Return the result for the first suspect that is proven, or else for the first of all."""
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
+    if symptom.extra_tables:
+        line = ignore_line([*ignored, *symptom.extra_tables, *symptom.columns])
+        evidence.append(Evidence(f"If this is only bookkeeping, such as an audit log, set in [expect]: {line}"))
+    if symptom.is_question and symptom.kind == "other values":
+        answer = f"If yes, set in [expect]: {ignore_line([*ignored, *symptom.columns])}"
+        return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.

@@ -113,6 +113,8 @@ class Finding(msgspec.Struct, kw_only=True):
     """The keys of `[expect.accept]` that accept all its trials: one for each request and kind of symptom."""
     question: str = ""
     """What the user must decide, if the recording cannot tell. Those keys answer it with a yes."""
+    ignore: list[str] = []
+    """The value of `expect.ignore` that settles it, if its columns or its extra rows are only bookkeeping."""
     requests: list[str]
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""

@@ -71,6 +71,7 @@ class ReferenceBehavior:
         """What each program writes when it starts."""
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}
+        self._views: dict[tuple[str, ...], ReferenceBehavior] = {}
 
     def runs_of(self, requests: Sequence[str], race: str | None = None) -> list[ReferenceRun]:
         """Return the reference runs that sent exactly these requests, in this order and for this kind of race."""
@@ -118,6 +119,12 @@ class ReferenceBehavior:
         return scope
 
     # What `expect.ignore` leaves out.
+
+    def ignoring(self, names: Sequence[str]) -> "ReferenceBehavior":
+        """Return the same records, as they are seen if `expect.ignore` has these names too."""
+        view = self._views.setdefault(tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names]))
+        view.warm_up, view.runs, view.trials, view.restarts = self.warm_up, self.runs, self.trials, self.restarts
+        return view
 
     def is_ignored(self, name: str) -> bool:
         """Return whether `expect.ignore` covers a table, a column or a path such as "orders.doc.tags"."""

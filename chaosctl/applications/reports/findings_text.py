@@ -22,7 +22,7 @@ from pathlib import Path
 from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.applications.oracle.verdict.causes import accept_line
+from chaosctl.applications.oracle.verdict.causes import accept_line, ignore_line
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, LoggedTrace
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.commands import rerun_command
@@ -134,6 +134,9 @@ def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield the command that runs the regression test of a finding, and the lines that accept it, with headings."""
     if finding.file:
         yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
+    if finding.ignore:
+        condition = "If this is only bookkeeping, such as an audit log" if finding.keys else "If yes"
+        yield f"{condition}, set in [expect]", ignore_line(finding.ignore)
     heading = "If yes, add to [expect.accept]" if finding.question else "Or add to [expect.accept]"
     for key in finding.keys:
         yield heading, accept_line(key)

@@ -41,7 +41,7 @@ class TableRows(msgspec.Struct):
     key: list[str] = []
     """The columns of the primary key."""
     references: dict[str, str] = {}
-    """For each column of a foreign key: the table to which it refers."""
+    """For each column of a foreign key: the table to which it refers. "" for an ID of the server, such as an xid8."""
 
 
 class TablesReading(msgspec.Struct):
@@ -219,7 +219,7 @@ class Scanner(Protocol):
     """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
 
     references_sql: str
-    """Lists the quoted name of a table, a column of a foreign key, and the plain name of its target."""
+    """Lists the quoted name of a table, a column of `TableRows.references`, and the plain name of its target."""
 
     catalogue_sql: str
     """Returns something else as soon as there is a new table."""
@@ -258,7 +258,10 @@ class PostgreSqlScanner:
     references_sql = """
         SELECT conrelid::regclass::text, attname::text, relname::text
         FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY(conkey)
-            JOIN pg_class c ON c.oid = confrelid"""
+            JOIN pg_class c ON c.oid = confrelid
+        UNION ALL SELECT attrelid::regclass::text, attname::text, ''
+        FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+        WHERE attnum > 0 AND typname IN ('xid', 'xid8', 'cid', 'oid', 'pg_lsn')"""
     catalogue_sql = (
         "SELECT count(*), max(oid), sum(relnatts) FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't'"
     )

@@ -1,4 +1,4 @@
-"""Keeps what the oracle needs of a search, for test_recorded.py.
+"""Keeps what the oracle needs of a search or a run, for test_recorded.py.
 
 python -m tests.applications.oracle.keep NAME results/EXPERIMENT/latest
 """
@@ -19,9 +19,11 @@ EVENTS = ("warmed_up", "reference_run_ended", "restart_observed", "trial_ended")
 def keep(name: str, folder: Path) -> None:
     """Write the events of the instances that searched into one file. `node` tells them apart."""
     lines = []
-    for number, run in enumerate(read_search(folder).runs):
-        for row in read_run(folder.joinpath(*run.path)).recording.events:
-            if row.event in EVENTS and not run.repeats:
+    is_search = (folder / "explore.json").exists()
+    paths = [run.path for run in read_search(folder).runs if not run.repeats] if is_search else [[]]
+    for number, path in enumerate(paths):
+        for row in read_run(folder.joinpath(*path)).recording.events:
+            if row.event in EVENTS:
                 trial = row.fields.get("trial", {})
                 trial.get("observation", {}).pop("messages", None)
                 trial.get("injection", {}).pop("second_messages", None)

@@ -94,7 +94,7 @@ VALUES = {
     "rows in another order": (SHOP.fault([PAID, PAYMENT]), "pass"),
     "the right values in the wrong rows": (
         app([new("lines", sku="a", n=1), new("lines", sku="b", n=2)]).fault(
-            [new("lines", sku="a", n=2), new("lines", sku="b", n=1)]
+            [new("lines", sku="a", n=2), new("lines", sku="b", n=1)], fault=DELAY
         ),
         "lost: lines",
     ),
@@ -451,10 +451,6 @@ def with_key(user, **warm_up):
     return app([hits(1, "total")], request={"messages": [message(user, writes=["total"])]}, **warm_up)
 
 
-def with_cache(*reads):
-    return app([PAID, BASKET], request={"messages": [message(reads=list(reads))]}, tables=["orders"])
-
-
 RATE_LIMIT = app([hits(1, expires=True)]).twice([hits(2, expires=True)])
 CHARGE = app([call(amount=5, idempotency_key=1)])
 WELCOME = mail(text="Welcome")
@@ -485,16 +481,6 @@ OUTSIDE = {
     "a rate limit counts a retry": (RATE_LIMIT.fault([hits(2, expires=True)]), "pass"),
     "a rate limit wins a race": (RATE_LIMIT.race([hits(2, expires=True)]), "pass"),
     "a rate limit loses a race": (RATE_LIMIT.race([hits(1, expires=True)]), "race: hits:{id}"),
-    "a key that may be a cache is not filled": (
-        with_cache("basket:*", "orders").fault([PAID]),
-        "differs?: basket:{id}",
-    ),
-    "a cache is filled wrongly": (
-        with_cache("basket:*", "orders").fault([PAID, key("basket:{id}", None, "pen")]),
-        "lost: basket:{id}",
-    ),
-    "a key that nobody looks up is no cache": (with_cache("orders").fault([PAID]), "lost: basket:{id}"),
-    "a key without a table is no cache": (with_cache("basket:*").fault([PAID]), "lost: basket:{id}"),
     "a lock refuses the retry": (SHOP.fault([LOCK], ERROR, CONFLICT), "half done: lock:{id}, orders, payments"),
     "a lock refuses all retries": (
         SHOP.fault([LOCK], ERROR, *[CONFLICT] * 4),
@@ -548,16 +534,16 @@ EXCUSES = {
         "doubled: receipts",
     ),
     "it excuses no loss": (receipts(may_repeat=True).fault([PAYMENT]), "lost: receipt, receipts"),
-    "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "remark"),
-    "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "remark"),
-    "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "remark"),
-    "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "lost: jobs"),
+    "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "other values?: jobs"),
+    "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "other values?: jobs"),
+    "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "other values?: jobs"),
+    "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "other values?: jobs"),
     "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),
-    "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "doubled: jobs"),
+    "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "other values?: jobs"),
     "a retry doubles a row": (QUEUE.fault([job(tries=2), PAYMENT, PAYMENT]), "doubled: payments"),
-    "a note without a count": (QUEUE.fault([job(error="reset"), PAYMENT]), "differs?: jobs"),
+    "a note without a count": (QUEUE.fault([job(error="reset"), PAYMENT]), "other values?: jobs"),
     "a shared total in a queue's table": (
         app([changed("jobs", n=(1, 2))], **JOBS).fault([changed("jobs", n=(1, 3))]),
         "doubled: jobs",
@@ -567,7 +553,7 @@ EXCUSES = {
         "lost?: jobs",
     ),
     "a refund beside the goods": (SHOP.fault([PAYMENT, PAID, REFUND], ERROR, OK), "extra?: refunds"),
-    "a count in a table that nobody polls": (app([job()]).fault([job(tries=2)]), "doubled: jobs"),
+    "a count in a table that nobody polls": (app([job()]).fault([job(tries=2)]), "other values?: jobs"),
     "an error is logged": (SHOP.fault([NOTE], ERROR), "instead?: errors"),
     "the log excuses no loss": (SHOP.fault([NOTE, PAID]), "lost: payments"),
     "a row locks the retry out": (SHOP.fault([NOTE], ERROR, CONFLICT), "half done: errors, orders, payments"),

@@ -94,7 +94,7 @@ LEFT_BY_AN_ABORT = {
     "barriers": (DTM, [FAILED, barrier("try"), barrier("cancel")], "pass"),
     "barriers of a saga": (DTM[:3], [FAILED, barrier("try"), barrier("cancel")], "pass"),
     "its inbox": ([replace(BOOKED, last_stage=2), step("reply")], [FAILED, step("reply")], "undone?: steps"),
-    "its answer": ([BOOKED, at(2, new("keys", code=201))], [FAILED, new("keys", code=409)], "undone?: keys"),
+    "its answer": ([BOOKED, at(2, new("keys", code=201))], [FAILED, new("keys", code=409)], "not undone: keys"),
     "a log": ([BOOKED, step("pay"), step("book", 3)], [FAILED, step("pay"), step("undo")], "undone?: steps"),
     "a number": (NUMBERED, [new("trips", state=2)], "undone?: trips"),
     "a flag": (FLAGGED, [at(1, new("trips", done=False, failed=True), failed=["false"])], "undone?: trips"),
@@ -110,8 +110,11 @@ def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
     assert run.fault(left, OK).verdict() != "pass"
 
     with_room = run.fault([*left, ROOM], ERROR).judgement()
-    assert not with_room.symptom.doubt
-    assert with_room.ending == "neither"
+    if usual in (XA, XA_WITH_AMOUNT, NUMBERED):  # All work is done then, and one column says otherwise.
+        assert with_room.symptom.columns in (["decisions.outcome"], ["transfers.outcome"], ["trips.state"])
+    else:
+        assert not with_room.symptom.doubt
+        assert with_room.ending == "neither"
 
 
 @pytest.mark.parametrize(("usual", "left"), [(TCC, STARTED), (NUMBERED, new("trips", state=0))])
@@ -132,7 +135,7 @@ def test_nothing_is_an_abort_until_the_unfinished_words_are_known():
 def test_a_second_row_with_an_odd_word_is_no_abort():
     usual = [new("payments", source="web")]
     assert saga(usual).fault([*usual, new("payments", source="retry")], ERROR, OK).verdict() != "pass"
-    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "lost: payments"
+    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "other values?: payments"
 
 
 def test_the_state_may_be_in_an_old_row_that_a_retry_takes_up_again():

@@ -24,6 +24,7 @@ SymptomKind = Literal[
     "refused",
     "hangs",
     # Questions.
+    "other values",
     "touches others",
     "undone",
     "extra",

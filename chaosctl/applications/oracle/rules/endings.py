@@ -120,6 +120,18 @@ class TrialAnalysis:
             diffs.insert(0, min(better, key=EndingDiff.distance))
         return diffs
 
+    @cached_property
+    def later_diff(self) -> EndingDiff | None:
+        """How a request without a fault differed after the trial, if one did."""
+        later = self.trial.later_run
+        if later is None or (baseline := self.baseline(later.requests, later.race)) is None:
+            return None
+        actual = self.scope.own(later.changes) + self.scope.of_others(later.changes)
+        return self.diff(Ending.NO_FAULT, actual, expected=self.scope.own(baseline.changes))
+
+    def ignoring(self, names: Sequence[str]) -> "TrialAnalysis":
+        return TrialAnalysis(self.trial, self.reference.ignoring(names))
+
     def diff(self, ending: Ending, actual: list[Change], expected: list[Change]) -> EndingDiff:
         """Return the differences between two lists of changes, sorted into wrong and doubtful by `tolerances.py`."""
         surplus, missing = self.comparison.mismatch(actual, expected)

@@ -139,6 +139,13 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
     return True
 
 
+OTHER_VALUES = AnomalyType(
+    "other values",
+    "{sent}: {difference}",
+    "Is each of these columns only bookkeeping, such as a count of attempts or the name of a worker?",
+)
+"""Takes the place of those anomalies if `find_other_values` in `bookkeeping.py` finds such columns."""
+
 DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: it gave up, and left {leftovers}.", "Is that a right way to give up?")
 DIFFERENT_ROWS = AnomalyType("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?")
 ROWS_INSTEAD = AnomalyType(
@@ -448,15 +455,8 @@ LATER_WRONG = AnomalyType("stays wrong", "After a fault in {request}, later requ
 
 def later_requests_unaffected(analysis: TrialAnalysis) -> Anomaly | None:
     """After the fault, new requests do what they did before it."""
-    later = analysis.trial.later_run
-    if later is None:
-        return None
-    baseline = analysis.baseline(later.requests, later.race)
-    if baseline is None:
-        return None
-    actual = analysis.scope.own(later.changes) + analysis.scope.of_others(later.changes)
-    diff = analysis.diff(Ending.NO_FAULT, actual, expected=analysis.scope.own(baseline.changes))
-    if diff.is_match:
+    diff = analysis.later_diff
+    if diff is None or diff.is_match:
         return None
     return Anomaly(LATER_WRONG, rows=diff.wrong if diff.wrong.changes else diff.doubtful, expected=diff.expected)
 

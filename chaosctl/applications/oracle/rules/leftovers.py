@@ -21,6 +21,8 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from math import fsum
 
+from msgspec.structs import replace
+
 from chaosctl.applications.oracle.rules.statuses import Statuses, is_text, moves_amount, values_in
 from chaosctl.applications.records.trials import Change, Moment
 from chaosctl.applications.reference.comparison import by_kind, kind_of, new_value, tables_of
@@ -100,8 +102,6 @@ class Leftovers:
         return Grade.DOUBTFUL if self.is_bookkeeping(row, paths) else Grade.WRONG
 
     def _grade_new_row(self, row: Change) -> Grade:
-        if self._is_surplus_refund(row):
-            return Grade.WRONG  # More was given back than was taken.
         if amount_paths := self._ledger_amounts(row):
             return self._grade_ledger_entry(row, amount_paths)
         if self._is_abort_decision(row) or self._is_barrier(row):
@@ -118,6 +118,8 @@ class Leftovers:
         reversals = self._irregular_like(row)
         if len(entries) == 2 * len(reversals):
             return Grade.RIGHT
+        if len(entries) / 2 < sum(bool(self._reversed_amounts(each)) for each in entries) < len(entries):
+            return Grade.WRONG  # More was given back than was taken, in double entries that cancel out.
         return Grade.DOUBTFUL if reversals or self.abort_records else Grade.WRONG
 
     # Abort records.
@@ -211,22 +213,6 @@ class Leftovers:
         double_entry = {path for path in self._number_paths(row) if _cancel_out(path, self._regular_like(row))}
         return reversed_here | double_entry
 
-    def _is_surplus_refund(self, row: Change) -> bool:
-        """Return whether this is a refund in a ledger that has more refunds than charges.
-
-        The sum cannot show that, because a refund in double-entry bookkeeping cancels out by itself.
-        """
-        if not self._is_known_refund(row):
-            return False
-        entries = self._work_like(row)
-        refund_count = sum(self._is_known_refund(entry) for entry in entries)
-        return 2 * refund_count > len(entries)
-
-    def _is_known_refund(self, row: Change) -> bool:
-        if not self._reversed_amounts(row):
-            return False
-        return any(self._statuses.matches_planned_abort(row, path) for path in self._statuses.aborted_paths(row))
-
     def _may_be_compensated(self, row: Change) -> bool:
         """Return whether an irregular row or call may undo this one: in the same table, or in one like `refunds`."""
         amounts = self._amounts(row)
@@ -245,7 +231,7 @@ class Leftovers:
         TCC calls such a table a barrier. Each note is committed with its work, so that work shows what was undone.
         """
         has_cancel = bool(self._irregular_like(row))
-        has_amounts = any(self._has_amount(each) for each in self._work_like(row))
+        has_amounts = any(self._number_paths(each) for each in self._work_like(row))
         return has_cancel and not has_amounts and self._has_amount_back(row)
 
     def _has_amount_back(self, row: Change) -> bool:
@@ -280,8 +266,6 @@ class Leftovers:
         cannot_be_undone = row.store in ("mail", "effect")
         if cannot_be_undone or row.expires:
             return True
-        if self._has_irregular_number(row) or self._is_log(row):
-            return True
         return self._is_outside_steps(row) or bool(self._undone_in_same_commit(row))
 
     def _is_undone_by_planned_abort(self, row: Change) -> bool:
@@ -296,16 +280,6 @@ class Leftovers:
             if is_reversed or aborted_paths.intersection(statuses.done_paths(row)):
                 return True
         return False
-
-    def _has_irregular_number(self, row: Change) -> bool:
-        """Return whether a row has a number that no success writes. It may be the HTTP status of the answer."""
-        done_values = self._statuses.done_values
-        return any(row.step_at(path) not in done_values[row.table, path] for path in self._number_paths(row))
-
-    def _is_log(self, row: Change) -> bool:
-        """Return whether a success adds such rows in several commits, and this one has no amount."""
-        stages = {each.stage for each in self._regular_like(row)}
-        return len(stages) > 1 and not self._has_amount(row)
 
     def _is_outside_steps(self, row: Change) -> bool:
         """Return whether a success writes such a row before its first status, or together with its last.
@@ -340,10 +314,6 @@ class Leftovers:
     def _amounts(self, row: Change) -> set[float]:
         return {abs(row.step_at(path)) for path in self._number_paths(row)}
 
-    def _has_amount(self, row: Change) -> bool:
-        """Return whether a row has a number that is too large to be just the number of a step in a log."""
-        return max(self._amounts(row), default=0) > len(self._regular_like(row))
-
     # The description, which is part of a key of `[expect.accept]`.
 
     def describe(self, rows: Iterable[Change], *, with_amounts: bool = True) -> str:
@@ -353,6 +323,9 @@ class Leftovers:
 
     def _describe_row(self, row: Change, *, with_amounts: bool) -> str:
         aborted_paths = self._statuses.aborted_paths(row) + self._statuses.maybe_aborted_paths(row)
+        if with_amounts and row in self.possible_records:
+            aborted_paths = self._telling_paths(row, aborted_paths)
+            row = replace(row, cells={path: row.cells[path] for path in aborted_paths})
         parts = [path for path in aborted_paths if isinstance(new_value(row, path), Moment)]
         for path, value in sorted(values_in(row)):
             means_aborted = path in aborted_paths
@@ -363,6 +336,15 @@ class Leftovers:
             elif row.verb == "changed":
                 parts.append(path)
         return f"{row.table} ({', '.join(parts)})" if parts else row.table
+
+    def _telling_paths(self, row: Change, aborted_paths: list[str]) -> list[str]:
+        """Return the cells that tell how a transaction gave up. An error or a count of attempts may be there or not."""
+        texts = self._statuses.usual_status_paths(row)
+        if set(texts).intersection(aborted_paths):
+            return texts
+        times = [path for path in aborted_paths if isinstance(new_value(row, path), Moment)]
+        replaced = [path for path in aborted_paths if self._statuses.usually_passed(row, path) - {None}]
+        return texts + (times + replaced or aborted_paths)
 
     def _describe_text(self, row: Change, path: str, text: str, *, means_aborted: bool) -> list[str]:
         """Return the text if it can tell two endings apart. A digest is never named, since each run has another."""

@@ -98,6 +98,15 @@ class Statuses:
         replaced = self._replaced_in_runs.get(column, set()) | self._replaced_in_trials.get(column, set())
         return bool(replaced - {None}) or any(row.passed.get(path, ()))
 
+    def usually_passed(self, row: Change, path: str) -> set[Cell]:
+        """Return the values that a column has on its way without a fault. NULL is one if it is filled in later."""
+        return self._replaced_in_runs.get((row.table, path), set())
+
+    def usual_status_paths(self, row: Change) -> list[str]:
+        """Return the status columns with a text that is replaced even without a fault, unlike the name of a worker."""
+        paths = [path for path in row.cells if self.done_values[row.table, path]]
+        return [path for path in paths if _has_text(self.usually_passed(row, path))]
+
     def matches_planned_abort(self, row: Change, path: str) -> bool:
         """Return whether a planned abort ends with the same value at this path."""
         return any(new_value(row, path) in self._final_values[name][row.table, path] for name in self.planned_aborts)

@@ -4,13 +4,14 @@
     doubtful     Only the user can tell. A new row may be the log of an error, or a refund beside delivered goods.
     wrong        All that no rule here takes away.
 
-Each rule is one method, which yields the changes that it explains.
+Each rule is one method, which yields the changes that it explains. A rule stays only while it decides a recorded trial
+of a running program (tests/applications/oracle/test_special_cases.py). `bookkeeping.py` asks about other columns.
 """
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from chaosctl.applications.records.trials import Change, Moment, Trial, WarmUp
+from chaosctl.applications.records.trials import Change, Trial, WarmUp
 from chaosctl.applications.reference.behavior import Scope, is_among
 from chaosctl.applications.reference.comparison import (
     Comparison,
@@ -47,9 +48,7 @@ class Tolerances:
             self._allowed_duplicates: "",
             self._gaps_in_sequences: "",
             self._skipped_tokens: "a fencing token in {} skips a number",
-            self._unused_tokens: "a fencing token in {} is drawn and not used",
             self._resent_mails: "after a fault, a mail to {} is sent again",
-            self._counted_attempts: "a job in {} counts its attempts",
         }
         remarks = []
         for rule, remark in remark_by_rule.items():
@@ -61,7 +60,7 @@ class Tolerances:
 
     def without_doubtful(self, mismatch: Mismatch) -> Mismatch:
         """Return the differences that are wrong for certain."""
-        for rule in (self._expiring_keys, self._possible_caches, self._possible_retry_notes, self._error_path_rows):
+        for rule in (self._expiring_keys, self._error_path_rows):
             mismatch = mismatch.without(rule(mismatch))
         return mismatch
 
@@ -135,11 +134,7 @@ class Tolerances:
         for actual, expected, paths in self._pairs(mismatch):
             if paths and all(is_explained(actual, expected, path) for path in paths):
                 yield from (actual, expected)
-
-    def _unused_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the extra rows in which a failed attempt has only drawn a fencing token."""
-        tokens = self.warm_up.tokens
-        for row in _extra_rows(mismatch):
+        for row in _extra_rows(mismatch):  # No attempt has got further than its token.
             columns = {(row.table, path) for path in row.cells if path != "expires"}
             if columns and columns <= tokens:
                 yield row
@@ -153,14 +148,6 @@ class Tolerances:
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
         if trial.has_broken_something and not is_only_held:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
-
-    def _counted_attempts(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the jobs in a queue that count their retry in one column, and perhaps note the error and a time."""
-        for actual, expected, paths in self._pairs(mismatch):
-            counters = [path for path in paths if _counts_further(actual, expected, path)]
-            is_job = is_among(actual.table, self.scope.queues)
-            if is_job and len(counters) == 1 and self._differs_by_retry(actual, expected, paths):
-                yield from (actual, expected)
 
     # Doubtful differences.
 
@@ -177,27 +164,6 @@ class Tolerances:
         for change in mismatch.changes:
             if change.expires and change.table not in wrong_keys:
                 yield change
-
-    def _possible_caches(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the missing keys of a request that reads both the key and a table.
-
-        That is how a cache is filled, but a shopping basket causes the same traffic.
-        """
-        keys_with_wrong_value = tables_of(mismatch.surplus)
-        for change in mismatch.missing:
-            is_new_key = change.store == "redis" and change.verb == "new"
-            if not is_new_key or change.table in keys_with_wrong_value:
-                continue
-            for request in self.trial.requests:
-                reads = self.warm_up.request(request).reads
-                if is_among(change.table, reads) and any(is_among(table, reads) for table in self.warm_up.tables):
-                    yield change
-
-    def _possible_retry_notes(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the polled rows with an extra note. A job may note its retry so, but an order its refund too."""
-        for actual, expected, paths in self._pairs(mismatch):
-            if is_among(actual.table, self.warm_up.polled) and self._differs_by_retry(actual, expected, paths):
-                yield from (actual, expected)
 
     def _error_path_rows(self, mismatch: Mismatch) -> Iterator[Change]:
         """Yield the new rows and calls that only the handling of an error makes, such as an entry in an error log."""
@@ -226,12 +192,6 @@ class Tolerances:
         return False
 
     # What the rules share.
-
-    def _differs_by_retry(self, actual: Change, expected: Change, paths: list[str]) -> bool:
-        """Return whether the request's own row differs only as a retry would make it. A shared total is no such row."""
-        is_own_row = actual.verb == "new" or (actual.has_own_id and is_among(actual.table, self.scope.queues))
-        are_notes = all(_counts_further(actual, expected, path) or _is_note(actual, expected, path) for path in paths)
-        return self.trial.has_broken_something and is_own_row and are_notes
 
     def _duplicates(self, mismatch: Mismatch) -> list[Change]:
         """Return the surplus new rows that look just like an expected one."""
@@ -264,16 +224,3 @@ def _extra_rows(mismatch: Mismatch) -> list[Change]:
     """Return the surplus rows that do not stand in place of a missing row of their kind."""
     missing_kinds = kinds_of(mismatch.missing)
     return [row for row in mismatch.surplus if kind_of(row) not in missing_kinds]
-
-
-def _counts_further(actual: Change, expected: Change, path: str) -> bool:
-    """Return whether a number that is expected to rise by 0 or 1 has risen by more."""
-    expected_step = expected.step_at(path)
-    return expected_step in (0, 1) and actual.step_at(path) > expected_step
-
-
-def _is_note(actual: Change, expected: Change, path: str) -> bool:
-    """Return whether a cell has a text where none is expected, such as `last_error`, or another time."""
-    old, new = actual.cells.get(path, (None, None))
-    is_extra_text = isinstance(new, str) and not old and not new_value(expected, path)
-    return is_extra_text or isinstance(new, Moment)

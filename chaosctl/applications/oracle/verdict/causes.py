@@ -105,6 +105,11 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
             symptom = replace(symptom, details=[why_it_forgets, *symptom.details])
         cause = Cause(f"lost in a crash of {target}", subjects)
         key = Cause(f"{request}, {cause.name}", subjects)
+    elif symptom.kind == "other values":  # All such columns of a search are one question.
+        cause, key = Cause(symptom.kind), Cause(symptom.kind, frozenset(symptom.columns))
+    elif symptom.leftovers:  # One question for a request, but each line of the answer allows exactly one ending.
+        cause = Cause(f"{route_of(trial.requests[0])}, undone")
+        key = Cause(f"{request}, undone with {symptom.leftovers}")
     elif special := _special_cause(request, trial, symptom, warm_up):
         cause = key = special
     else:
@@ -135,8 +140,6 @@ def _special_cause(request: str, trial: Trial, symptom: Symptom, warm_up: WarmUp
     if symptom.kind == "scenario fails":
         trigger = "race" if trial.race else f"fault{_link_text(trial, warm_up)}"
         return Cause(f"{request}, scenario fails after a {trigger}")
-    if symptom.leftovers:  # The user's answer must allow exactly this one ending.
-        return Cause(f"{request}, undone with {symptom.leftovers}")
     # A user who accepts the risk of a long stall still needs a lock that works without one.
     if symptom.kind == "race" and trial.hold.expired_lock:
         return Cause(f"{request}, expired lock", frozenset(symptom.subjects))
@@ -190,6 +193,11 @@ def keys_of(group: Iterable[Suspect]) -> list[str]:
 def accept_line(key: str) -> str:
     """Return the line of TOML that accepts a key, once the user has filled in the reason."""
     return f"{toml_text(key)} = {toml_text(MISSING_REASON)}"
+
+
+def ignore_line(names: Iterable[str]) -> str:
+    """Return the line of `[expect]` that leaves out these tables and columns."""
+    return f"ignore = [{', '.join(map(toml_text, dict.fromkeys(names)))}]"
 
 
 def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:

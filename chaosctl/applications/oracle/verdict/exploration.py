@@ -48,7 +48,7 @@ def judge_exploration(search: Search, runs: Sequence[StoredRun], expect: ExpectT
     """Return the verdict. `runs` are those of `search.runs`, and the first has the folder of the search."""
     judged = [judge_trials(run.recording, expect.ignore) for run in runs]
     search, counted = _with_counted_trials(search, runs, judged)
-    findings, accepted = findings_of(search, judged, expect.accept)
+    findings, accepted = findings_of(search, judged, expect.accept, expect.ignore)
 
     # The repetitions only confirm findings. All that follows is about the trials of the plan.
     plan_runs = _runs_of_plan(search)

@@ -32,7 +32,7 @@ _Repeated = Mapping[str, Suspect | None]
 
 
 def findings_of(
-    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
+    search: Search, judged: Sequence[JudgedRun], accept: Collection[str], ignore: Sequence[str]
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `accept`."""
     suspects, repeated = _suspects_and_repetitions(search, judged, accept)
@@ -43,7 +43,10 @@ def findings_of(
             accepted[key] += 1
         else:
             not_accepted.append(suspect)
-    findings = [_finding(cause, group, repeated, search) for cause, group in group_by_cause(not_accepted).items()]
+    findings = [
+        replace(_finding(cause, group, repeated, search), ignore=_names_to_ignore(group, not_accepted, ignore))
+        for cause, group in group_by_cause(not_accepted).items()
+    ]
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
 
 
@@ -82,6 +85,12 @@ def _suspects_and_repetitions(
                     repeated[trial.name] = suspect or repeated.get(trial.name)
             elif suspect:
                 suspects.append(suspect)
+                # Ask the trial's next question now, or it would come as a surprise after the first answer.
+                is_about_columns = suspect.symptom.kind == "other values"
+                if is_about_columns and (
+                    second := open_suspect(judgement, reference.warm_up, [*accept, str(suspect.key)])
+                ):
+                    suspects.append(replace(second, run=number, position=position))
     return suspects, repeated
 
 
@@ -130,18 +139,30 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
         cause=str(cause),
-        keys=keys_of(group),
+        keys=[] if symptom.kind == "other values" else keys_of(group),
         question=symptom.doubt if symptom.is_question else "",
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
         subjects=symptom.subjects,
-        rows=_rows(first),
+        rows=_rows(first, group),
         remedy=first.remedy,
         file=search.tests.get(first.name, ""),
         run=search.runs[first.run].path,
         trial=first.position,
     )
+
+
+def _names_to_ignore(group: list[Suspect], all_suspects: list[Suspect], ignored: Sequence[str]) -> list[str]:
+    """Return a whole value for `expect.ignore` with which a finding would go, or nothing if there is none.
+
+    The line for extra rows also has the columns that are in question anywhere, because a file has only one such line.
+    """
+    if not all(each.symptom.extra_tables or each.symptom.columns for each in group):
+        return []
+    tables = {table for each in group for table in each.symptom.extra_tables}
+    related = [each.symptom for each in all_suspects if tables.issuperset(each.symptom.extra_tables)]
+    return [*ignored, *sorted(tables), *sorted({column for symptom in related for column in symptom.columns})]
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
@@ -154,6 +175,8 @@ def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
 def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: Search) -> Iterator[str]:
     """Yield the sentences that say why a finding is not certain."""
     if first.symptom.is_question:
+        if first.symptom.leftovers and len(keys_of(group)) > 1:
+            yield "Other trials left something else. Each line below allows one ending, so add only the right ones."
         return
     if first.symptom.doubt:
         yield first.symptom.doubt
@@ -171,7 +194,7 @@ def _requests_of(group: list[Suspect]) -> list[str]:
     return sorted(requests)
 
 
-def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
+def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
     """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
     if symptom.leftovers or not symptom.differences:
@@ -183,4 +206,8 @@ def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
     else:
         when = "with the fault"
     heading = "", when, symptom.compared_with.lower()
-    return [heading, *((line.name, line.actual, line.expected) for line in symptom.differences[:MAX_ROWS])]
+    lines = symptom.differences[:MAX_ROWS]
+    if symptom.kind == "other values":  # The user answers for the columns of all trials, and so must see them all.
+        by_name = {line.name: line for each in (*group, suspect) for line in each.symptom.differences}
+        lines = [by_name[name] for name in sorted(by_name)]
+    return [heading, *((line.name, line.actual, line.expected) for line in lines)]

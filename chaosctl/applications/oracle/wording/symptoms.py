@@ -48,6 +48,9 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The ending in `differences`, such as "Without a fault"."""
     leftovers: str = ""
     """For a question about an abort: all that it leaves."""
+    columns: list[str] = []
+    extra_tables: list[str] = []
+    """This symptom would go if `expect.ignore` had those columns and these tables (`rules/bookkeeping.py`)."""
     may_be_late: bool = False
     """Whether work is missing that could still come."""
     doubt: str = ""

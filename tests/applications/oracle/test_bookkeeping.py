@@ -1,0 +1,112 @@
+"""Columns that may be bookkeeping make one question, and one printed line settles them or an audit table."""
+
+import tomllib
+
+import pytest
+
+from chaosctl.applications.reports.findings_text import lines_to_copy
+from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, changed, new
+from tests.applications.oracle.test_exploration import explore
+from tests.applications.oracle.test_undone import CHARGE, REFUND, ROOM, at, saga, trip
+
+USUAL = {"tries": 1, "worker": "ann", "meta": {"price": 5, "errors": []}}
+
+
+def booked(status="booked", **columns):
+    return trip(status, "started", **USUAL | columns)
+
+
+def audit(action="book"):
+    return at(4, new("audit", action=action))
+
+
+def answered(run, finding):
+    """Return the verdict after the user has copied the finding's `ignore` line."""
+    (line,) = [line for heading, line in lines_to_copy(finding) if heading.endswith("[expect]")]
+    return explore(run, expect=tomllib.loads(line)).verdict
+
+
+SHOP = saga([booked(), ROOM])
+RETRIES = {
+    "trips.tries": {"tries": 3},
+    "trips.worker": {"worker": "ben"},
+    "trips.error": {"error": "timed out"},
+    "trips.meta.errors": {"meta": {"price": 5, "errors": [{"text": "reset"}]}},
+}
+ALL_AT_ONCE = {name: value for columns in RETRIES.values() for name, value in columns.items()}
+
+
+@pytest.mark.parametrize("aborted", [[], [booked("failed")], [booked("failed", **ALL_AT_ONCE)]])
+@pytest.mark.parametrize("trials", [RETRIES.values(), [ALL_AT_ONCE]])
+def test_all_columns_of_a_search_are_one_question_that_one_line_answers(trials, aborted):
+    run = SHOP
+    for columns in trials:
+        run = run.fault([*aborted, booked(**columns), ROOM], ERROR, OK)
+    (question,) = explore(run).findings
+    assert (question.verdict, question.ignore) == ("unknown", sorted(RETRIES))
+    assert {("trips.tries", "3", "1"), ("trips.error", '"timed out"', "NULL")} < set(question.rows)
+    assert answered(run, question) == "pass"
+
+
+def test_the_line_keeps_what_is_ignored_already():
+    (question,) = explore(SHOP.fault([booked(tries=2), ROOM]), expect={"ignore": ["logs"]}).findings
+    assert question.ignore == ["logs", "trips.tries"]
+
+
+def test_only_a_long_hold_makes_a_race_a_question():
+    run, rows = SHOP.twice([booked(), ROOM], OK, CONFLICT), [booked(tries=2), ROOM]
+    assert run.race(rows, OK, CONFLICT).verdict() == "race: trips"
+    held = run.fault(rows, OK, CONFLICT, fault=DELAY | {"until": "lock-expiry"}, requests=[PAY] * 2, race="twice")
+    assert held.verdict() == "other values?: trips"
+
+
+CERTAIN = {
+    "an unfinished status": SHOP.fault([booked("started", tries=2), ROOM]),
+    "an unknown status": SHOP.fault([booked("undoing", tries=2), ROOM]),
+    "an unfinished number": saga([at(1, new("jobs", state=1), state=[0.0])]).fault([new("jobs", state=0)]),
+    "a missing result": saga([at(1, new("jobs", n=1, url="a"), url=[None])]).fault([new("jobs", n=2)]),
+    "a shared balance": SHOP.fault([booked(tries=2), changed("hotels", free=(9, 7))]),
+    "that balance in a new row too": saga([ROOM, new("hotels", free=1)]).fault(
+        [changed("hotels", free=(9, 7)), new("hotels", free=2)]
+    ),
+    "a failed assertion": SHOP.fault([booked(tries=2), ROOM], failure_output=["assert 2 == 1"]),
+    "a second row": SHOP.fault([booked(tries=2), booked(tries=2), ROOM]),
+    "a second call": saga([booked(), CHARGE]).fault([booked(tries=2), CHARGE, CHARGE]),
+}
+
+
+@pytest.mark.parametrize("run", CERTAIN.values(), ids=CERTAIN)
+def test_a_retry_counter_hides_no_certain_bug(run):
+    assert not run.judgement().symptom.doubt
+
+
+def test_the_line_of_any_finding_about_an_audit_table_settles_all_of_them():
+    usual = [booked(), ROOM, audit()]
+    run = (
+        saga(usual)
+        .twice(usual, OK, CONFLICT)
+        .fault([*usual, audit()])
+        .fault([booked(tries=2), ROOM, audit(), audit("retry")])
+        .fault([booked("failed"), audit(), *usual], ERROR, OK)
+        .fault([booked(worker="ben"), ROOM, audit()])
+        .race([*usual, audit()], OK, CONFLICT)
+    )
+    findings = [each for each in explore(run).findings if "audit" in each.subjects]
+    assert len(findings) > 2
+    for finding in findings:
+        assert finding.ignore == ["audit", "trips.tries", "trips.worker"]
+        assert answered(run, finding) == "pass"
+
+
+def test_no_line_is_offered_if_more_than_the_extra_rows_is_wrong():
+    (finding,) = explore(saga([ROOM, audit()]).fault([changed("hotels", free=(9, 7)), audit(), audit()])).findings
+    assert not finding.ignore
+
+
+def test_one_way_to_give_up_is_one_question_whichever_optional_cells_it_has():
+    run = saga([booked(), CHARGE])
+    for columns in ({}, *RETRIES.values(), ALL_AT_ONCE):
+        run = run.fault([booked("failed", **columns), CHARGE, REFUND], ERROR)
+    (question,) = explore(run).findings
+    assert len(question.keys) == 1
+    assert len(explore(run.fault([booked("failed"), REFUND], ERROR)).findings) == 1
