@@ -8,6 +8,7 @@ We do not guess that time, but watch for its effect, for at most `recovery_timeo
     lock-expiry     the lock of its sender is gone (`locks.py`), and the second request of a race has got through
     poll            the second request of a race has committed, and a program has polled its rows
     recovery        a program has ended a prepared branch of its two-phase commit
+    timer           a broker has checked back, or a sweeper has changed the rows of its request (`timers.py`)
 """
 
 from collections.abc import Callable
@@ -17,6 +18,8 @@ import trio
 
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.execution.timers import TimerWatch, may_sweep, short_wait_ns
+from chaosctl.applications.plan.holds import is_commit
 from chaosctl.applications.records.trials import (
     CLIENTS,
     HoldResult,
@@ -53,8 +56,9 @@ class Hold:
         self._not_outlasted = self._expired_lock = ""
         self._has_stale_write = False
         self._request = harness.reference.warm_up.request(step.name)
-        self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if trial.until else 0
-        """How much longer the clients of a race wait. Without an answer, a lost update would look like a failure."""
+        is_patient = trial.until and (trial.race or trial.until == "timer")
+        self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if is_patient else 0
+        """How much longer the clients wait. Without an answer, a lost update would look like a failure."""
 
     def result(self) -> HoldResult:
         return HoldResult(
@@ -69,7 +73,7 @@ class Hold:
         """Return the message that the fault holds, and those that are held with it."""
         return [message for message in self._client.messages_since(self._since_ns) if message.hold]
 
-    async def wait(self) -> None:
+    async def wait(self, known_causes: set[str]) -> None:
         """In a trial of one request: wait for what `until` names."""
         messages = self.messages()
         if not messages:
@@ -77,6 +81,9 @@ class Hold:
         held = messages[0]
         if self._trial.until == "recovery":
             await self._outlast_recovery(held)
+        elif self._trial.until == "timer":
+            watch = TimerWatch(held, self._request, self._harness, self._since_ns)
+            self._not_outlasted = await watch.outlast(known_causes)
         elif held.is_answer:
             await self._outlast_wait_for_answer(held)
         else:
@@ -190,7 +197,9 @@ class Hold:
         client = self._client
         caller, callee, _ = client.kind_of(held)
         with client.watching(lambda message: self._hold_retry(message, held)):
-            await self._wait_until(lambda: self._is_followed_up(held) or self._is_forgotten(), held)
+            await self._wait_until(
+                lambda: self._is_followed_up(held) or self._is_forgotten() or self._is_in_vain(held), held
+            )
         within = f"within {(self._clock.now_ns() - held.time_ns) // NS_PER_S} s"
         if self._is_followed_up(held):
             if self._trial.until == "compensation":  # After a recovery job, the caller itself may compensate again.
@@ -201,6 +210,22 @@ class Hold:
             self._not_outlasted = f"{caller} did not give up on {callee} {within}"
         elif not self._is_forgotten():
             self._not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
+
+    def _is_in_vain(self, held: LabelledMessage) -> bool:
+        """Return whether the short wait is over, and neither a timeout that matters nor a sweeper is in sight.
+
+        The timeout of a caller that only passes a request on matters no more when its own client has left.
+        """
+        client, wait_ns = self._client, short_wait_ns(self._timeout_ns)
+        if client.silence_ns() <= wait_ns + NS_PER_S:
+            return False
+        if self._has_given_up():
+            written = {name for each in client.activity_since(self._since_ns) for name in each.writes}
+            return not any(may_sweep(each, written) for each in client.messages_since(self._clock.now_ns() - wait_ns))
+        caller = client.service_of(held.source)
+        steps = [each for each in self._request.messages if each.source == caller and is_commit(each)]
+        has_client_left = bool(self._replies) and not self._replies[0].response
+        return len(steps) == 1 and has_client_left
 
     def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
         """Hold a retry of the held call too. A caller may retry for ever, so one gets through at half time."""

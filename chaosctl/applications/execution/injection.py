@@ -55,7 +55,7 @@ class Injector:
         self._client = harness.client
         self._clock = harness.client.clock
 
-    async def run(self, fault: FaultTable, failover: Failover | None) -> Injection:
+    async def run(self, fault: FaultTable, failover: Failover | None, known_causes: set[str]) -> Injection:
         """Send the requests, and return when the fault is over."""
         trial = self._trial
         await self._attempts.begin()
@@ -69,7 +69,7 @@ class Injector:
         elif failover:
             await self._send_into_failover(failover)
         else:
-            await self._send_into_fault(self._requests[0])
+            await self._send_into_fault(self._requests[0], known_causes)
         if failover:
             await failover.wait_for_return()
 
@@ -94,10 +94,10 @@ class Injector:
 
     # A fault.
 
-    async def _send_into_fault(self, request: Request) -> None:
+    async def _send_into_fault(self, request: Request, known_causes: set[str]) -> None:
         """Send a request, or all those of a burst, and wait until the fault is over."""
         if self._trial.until:
-            await self._send_into_hold(request)
+            await self._send_into_hold(request, known_causes)
         else:
             self._replies.append(await self._client.send(request))
             await self._wait_for_trigger()
@@ -109,15 +109,15 @@ class Injector:
         if "amount" in self._trial.fault:  # The silence during a delay does not mean that the work is over.
             await self._clock.sleep(self._steps[0].quiet_ns)
 
-    async def _send_into_hold(self, request: Request) -> None:
+    async def _send_into_hold(self, request: Request, known_causes: set[str]) -> None:
         async def send() -> None:
-            self._replies.append(await self._client.send(request))
+            self._replies.append(await self._client.send(request, patience_s=self._hold.patience_s))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(send)
             await self._clock.wait_while(lambda: not (self._replies or self._has_begun))
             await self._wait_for_trigger()
-            await self._hold.wait()
+            await self._hold.wait(known_causes)
             self._release()
             await self._hold.wait_for_answers()
 

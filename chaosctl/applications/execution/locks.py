@@ -162,8 +162,10 @@ def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | N
             # An idempotency key is a lock at first, and then keeps the result for much longer.
             keeps_result = final_time_s >= time_s + FLEETING_S
             is_released = has_expired or keeps_result
-        is_holder_cleared = bool(_filled_cells(table, held) - _filled_cells(table, end))
-        if is_released or is_holder_cleared:
+        cleared = _filled_cells(table, held) - _filled_cells(table, end)
+        if not is_expiry:  # Any row may have the time of its last change.
+            cleared -= _reserved_amounts(table, held, end)
+        if is_released or cleared:
             return KnownLock(name=name, lasts_s=lasts_s)
     return None
 
@@ -171,6 +173,16 @@ def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | N
 def _filled_cells(table: str, reading: _Reading) -> set[str]:
     rows = [each for each in reading.changes if each.table == table]
     return {path for row in rows for path, (old, new) in row.cells.items() if new and not old}
+
+
+def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
+    """Return the numbers that have risen from 0, as frozen money does. They name no holder, and keep nobody out.
+
+    A 1 may be the flag of a lock, unless another number of that table falls by 1.
+    """
+    rows = [each for each in (*held.changes, *end.changes) if each.table == table]
+    is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)
+    return {path for row in rows for path, (old, new) in row.cells.items() if old == 0 and (new != 1 or is_one_taken)}
 
 
 def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:

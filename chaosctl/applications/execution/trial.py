@@ -120,7 +120,7 @@ class TrialRunner:
         if planned.is_failover:
             failover = Failover(fault, planned, self.replicas, self.schedule, known_causes, after)
         with self.stacks.watching(planned) as marks:
-            sent = await self._send(planned, await self.replicas.aimed_at_one(fault), attempts, failover)
+            sent = await self._send(planned, await self.replicas.aimed_at_one(fault), attempts, failover, known_causes)
             if not sent.not_injected_reason:
                 self.health.last_fault = sent, harness.client.clock.now_ns()
             knows_one_leader = self.references.knows_one_leader(attempts.steps[0])
@@ -128,8 +128,10 @@ class TrialRunner:
             observation, waiting = await late_work.run(self.health.recovery)
         return replace(sent, observation=observation, waiting=waiting, stacks=self.stacks.logged(marks))
 
-    async def _send(self, planned: Trial, fault: FaultTable, attempts: Attempts, failover: Failover | None) -> Trial:
-        injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover)
+    async def _send(
+        self, planned: Trial, fault: FaultTable, attempts: Attempts, failover: Failover | None, known_causes: set[str]
+    ) -> Trial:
+        injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover, known_causes)
         injected = replace(planned, injection=injection)
         return replace(injected, first_attempt=await attempts.retry_after_error(injected))
 
@@ -141,7 +143,7 @@ class TrialRunner:
             async with harness.iterations_at(self._steps_of(planned), None) as iterations:
                 attempts = Attempts(harness, iterations)
                 with self.stacks.watching(planned) as marks:
-                    sent = await self._send(planned, reset, attempts, None)
+                    sent = await self._send(planned, reset, attempts, None, set())
                     await harness.client.clock.sleep(to_ns(LOG_DELAY_S))
                 trial = replace(sent, observation=await attempts.read(), stacks=self.stacks.logged(marks))
         await harness.branches.clean_up(None)

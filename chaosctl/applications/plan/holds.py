@@ -28,9 +28,10 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
     for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}
         calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
-        for hold in (*_under_lock(request, warm_up), *calls, *_inserts(request, warm_up)):
+        local = _local_transactions(request, warm_up)
+        for hold in (*_under_lock(request, warm_up), *local, *calls, *_inserts(request, warm_up)):
             # One label of SQL stands for any statement on its table, and only some of those may be fenced.
-            route = route_of(request.name) if hold.until == "lock-expiry" else ""
+            route = route_of(request.name) if hold.until in ("lock-expiry", "timer") else ""
             holds.setdefault((str(hold.message), hold.race, route), hold)
     return list(holds.values())
 
@@ -64,6 +65,55 @@ def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
         return []
     steps = pairwise(_commits(request))
     return [LongHold(request, after, "recovery") for before, after in steps if before.is_prepare]
+
+
+def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+    """Yield holds of the transactions that a timer may give up on: of each program, the first and the last.
+
+    Before its first write, a transaction has no lock that could keep the timer waiting. At its commit, it has made all
+    its checks. Either may show a bug that the other hides, unless the timer needs a row that is locked by then.
+    """
+    commits = _commits(request)
+    if any(each.is_prepare for each in commits):
+        return  # `_after_prepare` covers these.
+    for program, service in warm_up.services.items():
+        if service.role != "api" and (service.role != "worker" or service.replicas > 1):
+            continue  # A failover pauses a replica at each step.
+        steps = [each for each in commits if each.source == program]
+        local = [each for each in steps if warm_up.role_of(each.dest) == "server" and _writes_of(each, request)]
+        calls = [each for each in steps if each not in local and warm_up.role_of(each.dest) != "stub"]
+        announced = [each for each in local if service.role == "api" and _is_announced(each, calls, request, warm_up)]
+        chosen = announced or [
+            each for each in local if _writes_of(each, request)[0].is_sql and _polled_before(each, request, warm_up)
+        ]
+        for commit in chosen[:1] + chosen[1:][-1:]:
+            writes = _writes_of(commit, request)
+            yield LongHold(request, writes[0], "timer")
+            polled = _polled_before(commit, request, warm_up)
+            if announced and all(polled.isdisjoint(each.writes) for each in writes):
+                yield LongHold(request, commit, "timer")
+
+
+def _writes_of(commit: UsualMessage, request: KnownRequest) -> list[UsualMessage]:
+    """Return the statements of a transaction that write or lock."""
+    calls = (each for each in request.messages if each.exchange == commit.exchange and not each.is_answer)
+    return [each for each in calls if each.writes or each.locks]
+
+
+def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: KnownRequest, warm_up: WarmUp) -> bool:
+    """Return whether a service is called before a transaction, and is told its outcome or asks for it."""
+    position = request.messages.index
+    before = {each.dest for each in calls if position(each) < position(commit)}
+    after = {each.dest for each in calls if position(each) > position(commit)}
+    return any(callee in after or (callee, commit.source) in warm_up.links for callee in before)
+
+
+def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> set[str]:
+    """Return the polled tables and keys in which a program, or one that it calls, has left work before this commit."""
+    earlier = [each for each in request.messages[: request.messages.index(commit)] if is_commit(each)]
+    writers = {commit.source, *(each.dest for each in earlier if each.source == commit.source)}
+    writes = [write for each in earlier if each.source in writers for write in _writes_of(each, request)]
+    return {name for each in writes for name in each.writes}.intersection(warm_up.polled)
 
 
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:

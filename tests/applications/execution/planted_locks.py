@@ -48,6 +48,14 @@ def row(db):
     db.execute("UPDATE leases SET holder = NULL WHERE token = %s", [token])
 
 
+@contextmanager
+def frozen(db):
+    """No lock at all, although a cell is filled and cleared beside a time."""
+    db.execute("UPDATE leases SET token = token + 2500, ends = now()")
+    yield 0
+    db.execute("UPDATE leases SET token = token - 2500, ends = now()")
+
+
 def connect():
     return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
 

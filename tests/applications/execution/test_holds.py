@@ -1,4 +1,4 @@
-"""A trial of the default plan finds each bug of the examples for TCC, locks and cursors, and passes its twin."""
+"""A trial of the default plan finds each bug of the examples in which a message must be late, and passes its twin."""
 
 import shutil
 from pathlib import Path
@@ -26,6 +26,7 @@ LATE_TRY = hold("POST /orders", "orders", "wallet", "POST /try", until="compensa
 LATE_CONFIRM = hold("POST /orders", "orders", "wallet", "POST /confirm", until="timeout")
 LATE_WRITE = hold("POST /deposit", "api", "db", "UPDATE accounts", until="lock-expiry", race="twice")
 LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", race="two-users")
+LATE_DEBIT = hold("POST /topups", "bank", "db", "UPDATE accounts", until="timer")
 
 DAMAGE = {"empty-rollback": ".available", "hanging-try": 'stays "tried"', "double-confirm": "wallet.frozen"}
 
@@ -114,6 +115,69 @@ def test_each_kind_of_lock_is_outlasted(kind):
 
 def test_a_lock_that_lasts_too_long_is_named_with_its_length():
     assert "lock lasts 600 s" in run_trial("expired-lock", LATE_WRITE, ExitCode.UNKNOWN, plant_lock("endless"))
+
+
+def test_an_amount_that_is_frozen_for_a_while_is_no_lock():
+    race = hold("POST /deposit", "api", "db", "UPDATE accounts", race="twice")
+    run_trial("expired-lock", race, ExitCode.REGRESSED, plant_lock("frozen"))
+    reference, _ = judge_trials(read_run(Path("results/expired-lock/latest").resolve()).recording, [])
+    assert not reference.warm_up.request("POST /deposit").lock
+
+
+def test_a_half_message_that_is_rolled_back_too_early_is_found_and_a_stored_rollback_passes():
+    copy_example("half-message")
+    assert "credits" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
+    run_trial("fixed", LATE_DEBIT, ExitCode.PASSED)
+
+
+def plant_timer(kind):
+    copy_example("half-message")
+    start = 'if ROLE == "migrate":'
+    Path("topup.py").write_text(Path("topup.py").read_text().replace(start, TIMERS[kind] + start))
+
+
+TIMERS = {
+    "a broker in memory that asks three times": """
+halves = {}
+def ask(message, left=3):
+    if message in halves and (call("bank", "/check", message=message) == "commit" or left == 1):
+        end(message, call("bank", "/check", message=message))
+    elif message in halves:
+        threading.Timer(1, ask, [message, left - 1]).start()
+def keep_half(message, phone):
+    halves[message] = phone
+    threading.Timer(6, ask, [message]).start()
+def end(message, outcome):
+    if (phone := halves.pop(message, None)) and outcome == "commit":
+        call("phones", "/credits", message=message, phone=phone)
+def deliver_and_check_back(): pass
+ROUTES |= {"/half": keep_half, "/end": end}
+""",
+    "a sweeper with one statement in the same program": """
+def sweep():
+    while not time.sleep(0.5):
+        with transaction() as db:
+            db.execute("DELETE FROM messages WHERE state = 'half' AND created_at < now() - interval '4 seconds'")
+if ROLE == "bank":
+    call = lambda _service, path, **fields: ROUTES[path](**fields)
+    threading.Thread(target=sweep, daemon=True).start()
+if ROLE == "broker":
+    call = lambda service, path, send=call, **fields: service == "phones" and send(service, path, **fields)
+    end = lambda *_: None
+""",
+}
+
+
+@pytest.mark.parametrize("kind", TIMERS)
+def test_each_kind_of_timer_is_outlasted(kind):
+    plant_timer(kind)
+    assert "credits" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
+
+
+def test_a_check_back_that_comes_too_late_is_named():
+    copy_example("half-message")
+    Path("topup.py").write_text(Path("topup.py").read_text().replace("'2 seconds'", "'1 hour'"))
+    assert "no check-back or sweeper came within" in run_trial("early-rollback", LATE_DEBIT, ExitCode.UNKNOWN)
 
 
 def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():

@@ -18,6 +18,20 @@ def test_each_kind_of_call_is_held_once_and_early_in_place_of_its_delay():
     assert places(plan, "delay") == ["COMMIT"]
 
 
+def test_transaction_between_two_calls_to_a_broker_is_held_before_its_first_write_and_at_its_commit():
+    half, held = call("POST /half"), ["UPDATE stock", "COMMIT"]
+    assert places(plan_of(request(half, ORDER, call("POST /end"))), "hold until timer") == held
+    assert places(plan_of(request(half, ORDER), links=[("wallet", "api")]), "hold until timer") == held
+    assert places(plan_of(request(half, ORDER)), "hold until timer") == []
+    assert places(plan_of(request(charge(), ORDER, charge("POST /capture"))), "hold until timer") == []
+
+
+def test_transaction_is_held_for_a_sweeper_only_after_a_commit_to_a_polled_table():
+    pay = request(ORDER, charge(), transaction("UPDATE orders", "INSERT outbox", name="COMMIT (UPDATE orders)"))
+    assert places(plan_of(pay, polled=["orders"]), "hold until timer") == ["UPDATE orders"]
+    assert places(plan_of(pay, polled=["outbox"]), "hold until timer") == []
+
+
 def test_a_gateway_gets_one_hold_for_all_that_it_passes_on_and_a_stub_none():
     plan = plan_of(*(request(call(f"POST /{name}"), name=name) for name in "abc"), request(ORDER, charge()))
     assert places(plan, "hold until timeout") == ["POST /a"]

@@ -20,6 +20,8 @@ def how_held(trial: Trial) -> list[str]:
         return [f"{held}, while a later row was committed and polled. A reader with `id > position` skips the first."]
     if trial.until == "recovery":
         return [f"{held}: {trial.hold.not_outlasted or 'meanwhile, a program ended a prepared branch'}."]
+    if trial.until == "timer":
+        return [f"{held}: {trial.hold.not_outlasted or 'meanwhile, a check-back or a sweeper came'}."]
     if trial.until in ("timeout", "compensation"):
         return [f"{held}: {trial.hold.not_outlasted or 'it arrived after the caller had given up'}."]
     return []

@@ -16,6 +16,7 @@ _LATE_ACK = "Mark or acknowledge a job only after its work is done, and commit t
 _BARRIER = "Let a compensation undo only what was done, and leave a record that refuses the step if it comes later."
 _DECISION = "Store the decision before the second phase, and let a recovery end each prepared branch by it."
 _ONE_LEADER = "Let a replica lead only while the store confirms its lease, and guard its writes with a fencing token."
+_ONE_OUTCOME = "Let the check-back or sweeper store its decision in a row that makes the late transaction fail."
 _CURSOR = (
     "Let the reader mark each row as done, because rows can be committed in another order than that of their keys."
 )
@@ -55,6 +56,8 @@ def _for_hold(symptom: Symptom, trial: Trial) -> str:
     came_after_compensation = trial.until == "compensation" and not trial.hold.not_outlasted
     if came_after_compensation and symptom.kind in ("not undone", "unfinished"):
         return _BARRIER
+    if trial.until == "timer" and not trial.hold.not_outlasted and symptom.kind not in ("stuck", "deadlock"):
+        return _ONE_OUTCOME
     if trial.until == "poll" and symptom.kind == "race":
         return _CURSOR
     return ""

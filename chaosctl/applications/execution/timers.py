@@ -1,0 +1,135 @@
+"""Watches for a timer that takes a held request for a dead one: the check-back of a broker, or a sweeper.
+
+    bank -> broker: POST /half
+    bank -> db: UPDATE accounts         is held
+    broker -> bank: POST /check         the timer, which a run without faults never shows
+    broker -> db: UPDATE messages
+
+Nothing outside a program proves that it has no timer. So a hold gets the whole `recovery_timeout` only if one is in
+sight, and otherwise a part of it. The report names each hold that ended before its timer.
+"""
+
+import re
+
+from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
+from chaosctl.applications.records.trials import KnownRequest
+from chaosctl.applications.reference.behavior import is_among
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.services.experiment.connections import calls
+from chaosctl.services.traffic.sql import MAX_TEXT_CHARS
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+MIN_SHORT_WAIT_NS = 10 * NS_PER_S
+
+NEXT_ROUND_NS = 2500 * NS_PER_MS
+"""How long the next round of a timer is waited for. A broker may ask several times before it decides alone."""
+
+_MAY_COMPARE_TIMES = re.compile(r"<(?!>)|(?<![<>-])>|\bBETWEEN\b", re.IGNORECASE)
+
+
+def short_wait_ns(timeout_ns: int) -> int:
+    """Return how long to wait for a timer that is not in sight. It grows with `recovery_timeout`."""
+    return min(timeout_ns, max(MIN_SHORT_WAIT_NS, timeout_ns // 3))
+
+
+def may_sweep(message: LabelledMessage, tables: set[str]) -> bool:
+    """Return whether a poll may treat a row of these tables differently once that row is older.
+
+    Either its statement compares times, or it fetches the request's row, so that its program can compare them.
+    """
+    if message.is_answer:
+        return bool(message.ids)
+    is_about_tables = not tables.isdisjoint(message.reads | message.writes)
+    is_shown_whole = 0 < len(message.sql) < MAX_TEXT_CHARS
+    return is_about_tables and (not is_shown_whole or bool(_MAY_COMPARE_TIMES.search(message.sql)))
+
+
+class TimerWatch:
+    """Watches while a local transaction is `held`, in a request that was sent at `since_ns`."""
+
+    def __init__(self, held: LabelledMessage, request: KnownRequest, harness: Harness, since_ns: int) -> None:
+        self._held = held
+        self._request = request
+        self._harness = harness
+        self._client = client = harness.client
+        self._clock = client.clock
+        self._program = client.service_of(held.source)
+        transaction = held.connection, held.exchange
+        earlier = [each for each in client.activity_since(since_ns) if (each.connection, each.exchange) != transaction]
+        self._written = {name for each in earlier for name in each.writes}
+        self._calls = [each for each in earlier if each.source == held.source and each.commits and not each.is_answer]
+        self._usual = {(each.source, each.dest, each.label) for each in request.messages}
+
+    async def outlast(self, known_causes: set[str]) -> str:
+        """Wait until a timer has acted, and return "". Otherwise, return what was waited for in vain.
+
+        A search waits in vain only once for the timers of one program and the same tables.
+        """
+        clock, held = self._clock, self._held
+        cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
+        rounds_ns = short_wait_ns(self._harness.application.timeout_ns)
+        first_ns = last_ns = 0
+        rows, looked_ns = await self._rows(), held.time_ns
+        while True:
+            await clock.sleep(MIN_WORK_PAUSE_NS)
+            old_rows, rows = rows, await self._rows()
+            is_asked = any(map(self._is_check_back, self._client.activity_since(looked_ns)))
+            if is_asked or (rows != old_rows and not self._may_be_usual_work(looked_ns)):
+                last_ns = clock.now_ns()
+                first_ns = first_ns or last_ns
+            looked_ns = clock.now_ns()
+            if first_ns:
+                if looked_ns > min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns):
+                    return ""
+            elif held.is_abandoned:
+                return f"{self._program} ended its transaction before any check-back or sweeper came"
+            elif looked_ns - held.time_ns > (NEXT_ROUND_NS if cause in known_causes else self._limit_ns()):
+                known_causes.add(cause)
+                return f"no check-back or sweeper came within {(looked_ns - held.time_ns) // NS_PER_S} s"
+
+    async def _rows(self) -> list[str]:
+        """Return the changes in the request's tables, without times. A sweeper's UPDATE may show nowhere else."""
+        tables = self._request.writes
+        return sorted(
+            f"{row.table} {row.verb} {[(path, str(new)) for path, (_old, new) in row.cells.items()]}"
+            for row in await self._harness.watcher.read()
+            if is_among(row.table, tables) and not (row.is_foreign or row.expires)
+        )
+
+    def _is_check_back(self, message: LabelledMessage) -> bool:
+        """Return whether a message calls the held program, or looks for what that program has yet to commit."""
+        held = self._held
+        is_own = (message.connection, message.exchange) == (held.connection, held.exchange)
+        if is_own or message.is_answer or not message.connection or self._is_usual_work(message):
+            return False
+        tables = (message.reads | message.writes) - self._written
+        is_lookup = message.dest == held.dest and not tables.isdisjoint(self._request.writes)
+        return is_lookup or self._client.service_of(message.dest) == self._program
+
+    def _is_usual_work(self, message: LabelledMessage) -> bool:
+        """Return whether the steps before the hold have set this message off, as they do without a fault."""
+        is_prompt = message.time_ns - self._held.time_ns < self._harness.work_pause_ns
+        return is_prompt and self._client.kind_of(message) in self._usual
+
+    def _may_be_usual_work(self, since_ns: int) -> bool:
+        """Return whether other programs' usual commits explain a change. A commit may show one reading later."""
+        messages = self._client.activity_since(max(self._held.time_ns, since_ns - MIN_WORK_PAUSE_NS))
+        commits = [each for each in messages if each.commits and self._held.source not in (each.source, each.dest)]
+        return bool(commits) and all(map(self._is_usual_work, commits))
+
+    def _limit_ns(self) -> int:
+        """Return how long the hold may last, by what has been seen during it."""
+        client, harness = self._client, self._harness
+        timeout_ns = harness.application.timeout_ns
+        later = client.messages_since(self._held.time_ns + harness.work_pause_ns)
+        if any(map(self._may_call_back, self._calls)) or any(may_sweep(each, self._written) for each in later):
+            return timeout_ns + NS_PER_S
+        if not later and harness.reference.warm_up.role_of(self._program) == "worker":
+            return harness.work_pause_ns + 2 * NEXT_ROUND_NS  # The only loop that polls is the one that is held.
+        return short_wait_ns(timeout_ns) + NS_PER_S
+
+    def _may_call_back(self, call: LabelledMessage) -> bool:
+        """Return whether the callee has the address of the held program, or may have got it in this call."""
+        callee = self._client.service_of(call.dest)
+        is_program = self._harness.reference.warm_up.role_of(callee) == "api"
+        return is_program and (calls(self._client.system, callee, self._program) or b"://" in call.body)
