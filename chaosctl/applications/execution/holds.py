@@ -252,7 +252,8 @@ class Hold:
         has_got_job = False
         for message in client.activity_since(held.time_ns):
             kind = client.kind_of(message)
-            is_job = message.is_delivered and bool(message.ids or not message.is_answer)
+            is_from_caller = kind.source == client.service_of(held.source)  # Also its answer to a check-back.
+            is_job = message.is_delivered and bool(message.ids or not message.is_answer or is_from_caller)
             has_got_job |= is_job and kind.dest == callee  # Without one, a commit is that of its own timer.
             # Usual work that comes at once was begun beside the held call.
             is_parallel = kind in self._step.commits and message.time_ns - held.time_ns < MIN_WORK_PAUSE_NS

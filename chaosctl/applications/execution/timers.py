@@ -67,7 +67,9 @@ class TimerWatch:
         """
         clock, held = self._clock, self._held
         cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
-        rounds_ns = short_wait_ns(self._harness.application.timeout_ns)
+        # At a COMMIT, a careful check-back waits for the transaction's locks, and further rounds would do the same.
+        has_locks = held.commits and not held.writes
+        rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
         first_ns = last_ns = 0
         rows, looked_ns = await self._rows(), held.time_ns
         while True:
@@ -124,7 +126,7 @@ class TimerWatch:
         later = client.messages_since(self._held.time_ns + harness.work_pause_ns)
         if any(map(self._may_call_back, self._calls)) or any(may_sweep(each, self._written) for each in later):
             return timeout_ns + NS_PER_S
-        if not later and harness.reference.warm_up.role_of(self._program) == "worker":
+        if not later and not self._written.isdisjoint(harness.reference.warm_up.polled):
             return harness.work_pause_ns + 2 * NEXT_ROUND_NS  # The only loop that polls is the one that is held.
         return short_wait_ns(timeout_ns) + NS_PER_S
 

@@ -109,8 +109,16 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
 
 
 def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> set[str]:
-    """Return the polled tables and keys in which a program, or one that it calls, has left work before this commit."""
-    earlier = [each for each in request.messages[: request.messages.index(commit)] if is_commit(each)]
+    """Return the polled tables and keys in which a program, or one that it calls, has left work before this commit.
+
+    What it did for an earlier call of another program does not count, because `_calls` makes the next call late.
+    """
+    earlier: list[UsualMessage] = []
+    for each in request.messages[: request.messages.index(commit)]:
+        if each.callee == commit.source and warm_up.role_of(each.caller) in ("api", "worker"):
+            earlier.clear()
+        elif is_commit(each):
+            earlier.append(each)
     writers = {commit.source, *(each.dest for each in earlier if each.source == commit.source)}
     writes = [write for each in earlier if each.source in writers for write in _writes_of(each, request)]
     return {name for each in writes for name in each.writes}.intersection(warm_up.polled)

@@ -126,7 +126,7 @@ def test_an_amount_that_is_frozen_for_a_while_is_no_lock():
 
 def test_a_half_message_that_is_rolled_back_too_early_is_found_and_a_stored_rollback_passes():
     copy_example("half-message")
-    assert "credits" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
+    assert "accounts" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
     run_trial("fixed", LATE_DEBIT, ExitCode.PASSED)
 
 
@@ -171,7 +171,7 @@ if ROLE == "broker":
 @pytest.mark.parametrize("kind", TIMERS)
 def test_each_kind_of_timer_is_outlasted(kind):
     plant_timer(kind)
-    assert "credits" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
+    assert "accounts" in run_trial("early-rollback", LATE_DEBIT, ExitCode.REGRESSED)
 
 
 def test_a_check_back_that_comes_too_late_is_named():
