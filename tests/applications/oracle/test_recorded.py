@@ -58,6 +58,7 @@ CAUSES = {
     },
     "saga-bug": {"POST /trips, not undone: bookings, hotels": 3, "POST /trips, not undone: ledger, payments": 4},
     "refund-and-goods-bug": {"extra: refunds": 3},
+    "half-message-bug": {"POST /topups, not undone: accounts, outcomes": 2},  # A check-back is faster than the commit.
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
 
 
