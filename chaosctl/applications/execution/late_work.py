@@ -60,6 +60,7 @@ class LateWork:
         self._waiting = Waiting()
         self._reason = Wait()
         self._cause = ""
+        self._while_stuck = Observation()
 
     async def run(self, recovery: Recovery) -> tuple[Observation, Waiting]:
         """Return the last reading, and how the wait has ended. `recovery` restarts programs that seem stuck."""
@@ -72,7 +73,12 @@ class LateWork:
         unserved = await recovery.find_outage(self._wait, recovery.work_timeout_ns)
         outage = None
         if unserved and unserved[0].is_required:
-            outage = Outage(what=f"Until then, {unserved[0].error}.", did_restart_help=True, is_proven=True)
+            outage = Outage(
+                what=f"Until then, {unserved[0].error}.",
+                did_restart_help=True,
+                is_proven=True,
+                changes=self._while_stuck.changes,
+            )
         return self._observation, replace(self._waiting, outage=outage)
 
     async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
@@ -82,6 +88,7 @@ class LateWork:
             return []
         self.known_causes.add(self._cause)
         if self._reason.is_work_missing and self._waiting.pending and not self._waiting.is_cut_short:
+            self._while_stuck = self._observation
             return [UnservedOperation("The application", "a request completely", self._waiting.pending)]
         return []
 

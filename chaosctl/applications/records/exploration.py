@@ -100,7 +100,7 @@ class LoggedTrace(StackTrace, frozen=True):
     """A stack trace of a finding."""
 
     occasion: str
-    """Such as "during the retry"."""
+    """Such as "during the retry". Empty if chaosctl has provoked the error only to find the line of a message."""
 
 
 class Finding(msgspec.Struct, kw_only=True):

@@ -327,6 +327,8 @@ class Outage(FrozenRecord, frozen=True, kw_only=True):
     did_restart_help: bool
     is_proven: bool
     """Whether a healthy application would have worked by then."""
+    changes: list[Change] | None = None
+    """If only the restart has finished the trial's own work: its changes before that."""
 
 
 class InDoubt(FrozenRecord, frozen=True, kw_only=True):

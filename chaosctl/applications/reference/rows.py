@@ -36,6 +36,7 @@ WORD = re.compile(r"[\w<>#]+")
 CALL_LABEL = "(call)"
 """The path of the cell that has the label of a call."""
 
+LENGTH = ".length"
 ENTRIES = ".(entries)"
 
 NEW_ROW = "<new row>"
@@ -274,7 +275,7 @@ class Flattener:
             for key, inner in value.items():
                 yield from self._leaves(f"{path}.{key if _is_field(key) else '*'}", inner, depth + 1)
         elif isinstance(value, list) and depth < MAX_DEPTH:
-            yield f"{path}.length", float(len(value))
+            yield f"{path}{LENGTH}", float(len(value))
             for inner in value:
                 yield from self._leaves(f"{path}[]", inner, depth + 1)
         else:
@@ -302,6 +303,13 @@ class Flattener:
 
     def _moment(self, at_s: float) -> Moment:
         return Moment(at_s, round(at_s - self.now_s, 1))
+
+
+def without_items(paths: Collection[str]) -> list[str]:
+    """Return the paths without the items of each array whose length is among them, since those differ anyway."""
+    arrays = [path.removesuffix(LENGTH) for path in paths if path.endswith(LENGTH)]
+    items = (*(f"{array}[]" for array in arrays), *(f"{array.partition('.')[0]}{ENTRIES}" for array in arrays))
+    return [path for path in paths if not path.startswith(items)]
 
 
 def _parsed(value: object) -> object:

@@ -105,6 +105,8 @@ def where_to_look(finding: Finding) -> Iterator[str]:
 
 
 def trace_heading(trace: LoggedTrace) -> str:
+    if not trace.occasion:
+        return f"To find the code of that message, chaosctl reset it in a separate trial. {trace.service} was at:"
     error = f'"{trace.error}"' if trace.error else "an error"
     return f"{trace.service} logged {error} {trace.occasion}, at:"
 

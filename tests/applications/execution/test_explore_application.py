@@ -142,10 +142,8 @@ race = "twice"
 @pytest.mark.conformance
 def test_a_worker_that_only_a_restart_repairs_fails():
     (finding,) = explore(write_shop("stuck"), "--limit=1", "--set=recovery_timeout=5s")["findings"]
-    assert (finding["verdict"], finding["title"]) == (
-        "fail",
-        "After a fault in order, the application was stuck until restarted.",
-    )
+    assert finding["verdict"] == "fail"
+    assert "stuck until" in finding["title"]
 
 
 @pytest.mark.conformance

@@ -1,8 +1,10 @@
 """A finding says first what it means for the client, and a retry does not hide what a failed attempt has left."""
 
+import re
+
 import pytest
 
-from chaosctl.applications.records.trials import Answer, FirstAttempt
+from chaosctl.applications.records.trials import Answer, FirstAttempt, Outage
 from tests.applications.oracle.recordings import (
     CONFLICT,
     CRASH,
@@ -15,10 +17,12 @@ from tests.applications.oracle.recordings import (
     app,
     changed,
     gone,
+    key,
     message,
     new,
 )
 from tests.applications.oracle.test_exploration import explore
+from tests.applications.oracle.test_undone import BOOKED, FAILED, STARTED, at, saga
 
 LOST, DOUBLED = "Acknowledged work is lost", "Acknowledged work is doubled"
 WRONG, NOT_ATOMIC = "An acknowledged request left wrong data", "A failed request was not atomic"
@@ -74,6 +78,38 @@ HARMS = {
 @pytest.mark.parametrize(("run", "harm"), HARMS.values(), ids=HARMS)
 def test_title_begins_with_the_harm(run, harm):
     assert run.judgement().symptom.title.startswith(harm)
+
+
+def wallet(step):
+    return at(2, changed("wallets", balance=(100, 100 + step)))
+
+
+def appended(old, count):
+    return key("orders", old, (old or []) + [OWN_ID] * count)
+
+
+PURCHASE = saga([BOOKED, wallet(-30)])
+ORPHAN = Outage(what="", did_restart_help=True, is_proven=True, changes=[STARTED])
+HEADLINES = {
+    "a list grew twice": (
+        app([appended(["a"], 1)]).fault([appended(["a"], 2)]),
+        f"{DOUBLED}.*rose by 2",
+        "idempotency",
+    ),
+    "a new list": (app([appended(None, 1)]).fault([appended(None, 2)]), f"{DOUBLED}.*length is 2", "idempotency"),
+    "two refunds": (PURCHASE.fault([FAILED, wallet(30)], ERROR), "More was undone.*balance ends 30 above", "only once"),
+    "no refund": (PURCHASE.fault([FAILED, wallet(-30)], ERROR), f"{NOT_ATOMIC}.*balance ends 30 below", "retry its"),
+    "an orphaned task": (PURCHASE.fault([BOOKED, wallet(-30)], outage=ORPHAN), 'trips.status stays "started"', "^$"),
+    "a fallback value": (TILL.fault([PAYMENT, stock(-4)]), WRONG, "^$"),
+}
+
+
+@pytest.mark.parametrize(("run", "title", "remedy"), HEADLINES.values(), ids=HEADLINES)
+def test_the_headline_says_what_the_rows_show_and_a_remedy_fits_it(run, title, remedy):
+    (finding,) = explore(run, again=run).findings
+    assert finding.verdict == "fail"
+    assert re.search(title, finding.title)
+    assert re.search(remedy, finding.remedy)
 
 
 def test_work_that_may_be_late_is_not_called_lost():

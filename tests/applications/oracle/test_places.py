@@ -119,7 +119,7 @@ def race_with_reset(frame, service="api", **changes):
 )
 def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
     (finding,) = race_with_reset(StackFrame("/app.py", 2), **other).findings
-    assert [trace.occasion for trace in finding.stacks] == ([] if other else ["after a reset at the same message"])
+    assert [(trace.error, trace.frames[0].line) for trace in finding.stacks] == ([] if other else [("", 2)])
     assert "row lock" in finding.remedy
 
 

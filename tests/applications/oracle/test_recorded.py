@@ -42,7 +42,7 @@ CAUSES = {
     # Small programs with one planted bug. Their twins, whose names end with "-good", must have no symptom.
     "bankfeed-bug": {"missing: entries": 4},  # A job that runs again flips the signs back.
     "crm-bug": {"POST /deals, doubled: auditlog": 4, "POST /deals/*/win, doubled: auditlog": 3},  # A stale buffer.
-    "invoicing-bug": {"POST /companies/*/invoices, race: companies, invoices": 2, "missing: companies, invoices": 4},
+    "invoicing-bug": {"missing: companies, invoices": 4, "POST /companies/*/invoices, race: companies, invoices": 2},
     "memberships-bug": {"POST /members/*/renewals, doubled: members": 1},  # A retry extends a date again.
     "sharing-bug": {"missing: grant:plan-{id}:*": 4},  # A key never gets its expiry.
     "waitlist-bug": {"POST /courses/pottery/waitlist, race: signups": 2},  # Two users get one position.

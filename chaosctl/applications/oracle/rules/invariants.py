@@ -6,6 +6,8 @@ rule that decided it. Most findings come from `changes_match_an_ending`.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from chaosctl.applications.oracle.rules.anomalies import Anomaly, AnomalyType
 from chaosctl.applications.oracle.rules.endings import HELD, OTHER, Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.traits import lost_traits, unexpected_traits
@@ -497,6 +499,7 @@ def no_transaction_in_doubt(analysis: TrialAnalysis) -> Anomaly | None:
 
 
 STUCK = AnomalyType("stuck", "After a fault in {request}, the application {outage}.")
+WORK_STUCK = AnomalyType("stuck", "{sent}: {difference} That work was stuck until a restart of the programs.")
 STUCK_BEFORE = AnomalyType("stuck", "The application {outage}, after an earlier trial.")
 
 
@@ -509,6 +512,12 @@ def application_recovers(analysis: TrialAnalysis) -> Anomaly | None:
     if analysis.trial.not_injected_reason:
         return Anomaly(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
     doubt = "" if outage.is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}"
+    if outage.changes is not None:
+        observation = replace(analysis.trial.observation, changes=outage.changes)
+        before = TrialAnalysis(replace(analysis.trial, observation=observation), analysis.reference).closest
+        if before and not before.is_match:
+            details = [outage.what, "Either a worker had stopped working, or only its start takes up abandoned work."]
+            return _wrong_rows(WORK_STUCK, before)._replace(rows=before.mismatch, details=details, doubt=doubt)
     return Anomaly(STUCK, facts=facts, details=[outage.what], doubt=doubt)
 
 

@@ -25,7 +25,16 @@ from chaosctl.applications.reference.comparison import (
     tables_of,
 )
 from chaosctl.applications.reference.projections import Step, step_s
-from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ENTRIES, ROW_REFERENCE, TOLERANCE_S, WORD
+from chaosctl.applications.reference.rows import (
+    CALL_LABEL,
+    DIGEST_MARK,
+    ENTRIES,
+    LENGTH,
+    ROW_REFERENCE,
+    TOLERANCE_S,
+    WORD,
+    without_items,
+)
 from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
@@ -50,6 +59,11 @@ class Difference(msgspec.Struct, frozen=True):
     sentence: str
     """With `{}` for the ending that was compared, such as "Without a fault"."""
     trend: Trend = "other"
+
+    def staying(self) -> "Difference":
+        """Return this line for a status that should have been only a step on the way."""
+        sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
+        return msgspec.structs.replace(self, sentence=sentence)
 
 
 def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: TrialAnalysis) -> list[Difference]:
@@ -81,6 +95,9 @@ def _lines_for_kind(rows: Mismatch, expected: list[Change], total: int, comparis
     has_no_such_row = not rows.surplus and not total
     if expects_one_update and has_no_such_row and _readable_paths(expected[0], comparison):
         return list(_unchanged_cells(expected[0], comparison))
+    is_one_extra_update = not expected and len(rows.surplus) == 1 and rows.surplus[0].verb == "changed"
+    if is_one_extra_update and (lines := list(_moved_numbers(rows.surplus[0], comparison))):
+        return lines
     return [_different_count(rows, len(expected), total, comparison)]
 
 
@@ -96,7 +113,7 @@ def _different_cells(rows: Mismatch, comparison: Comparison) -> list[Difference]
             paths.append(path)
     if not paths:
         return [_values_in_wrong_rows(rows.surplus[0], rows.missing[0], comparison)]
-    without_checksums = [path for path in paths if not path.endswith(ENTRIES)]
+    without_checksums = [path for path in without_items(paths) if not path.endswith(ENTRIES)]
     return [difference_at(path, rows, comparison) for path in without_checksums or paths]
 
 
@@ -121,7 +138,8 @@ def difference_at(path: str, rows: Mismatch, comparison: Comparison) -> Differen
         did = _steps_text(actual_steps, "rose by", "fell by")
         does = _steps_text(expected_steps, "rises by", "falls by")
     else:
-        did, does = f"is {_escaped(actual)}", f"is {_escaped(expected)}"
+        did = "did not change" if actual == "unchanged" else f"is {_escaped(actual)}"
+        does = f"is {_escaped(expected)}"
     sentence = f"{_escaped(name)} {did}. {{}}, it {does}."
     return Difference(table, name, actual, expected, sentence, _trend_at(path, rows, comparison))
 
@@ -145,6 +163,8 @@ def _fixed_step(change: Change, path: str, comparison: Comparison) -> float:
     projected = comparison.project(change).get(path)
     if isinstance(projected, Step):
         return projected.size
+    if path.endswith(LENGTH):
+        return change.step_at(path)
     may_be_step_of_time = type(projected) in (int, float)  # Months or seconds. `isinstance` would admit True too.
     if may_be_step_of_time and path in change.cells:
         return step_s(*change.cells[path]) or 0
@@ -171,6 +191,17 @@ def _unchanged_cells(update: Change, comparison: Comparison) -> Iterator[Differe
         does = _steps_text(steps, "rises by", "falls by") if steps else f"is {_escaped(expected)}"
         sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
         yield Difference(update.table, name, "unchanged", expected, sentence, "less")
+
+
+def _moved_numbers(update: Change, comparison: Comparison) -> Iterator[Difference]:
+    """Yield a line for each number of an update that the trial should not have."""
+    for path in _readable_paths(update, comparison):
+        old, new = update.cells[path]
+        if isinstance(old, float) and isinstance(new, float):
+            name = f"{update.table}.{path}"
+            did = f"ends {abs(new - old):.12g} {'above' if new > old else 'below'} its old value"
+            sentence = f"{_escaped(name)} {did}. {{}}, it does not change."
+            yield Difference(update.table, name, cell_text(update, path), "unchanged", sentence)
 
 
 def _different_count(rows: Mismatch, expected_count: int, total: int, comparison: Comparison) -> Difference:

@@ -18,6 +18,7 @@ from chaosctl.applications.oracle.rules.invariants import (
 )
 from chaosctl.applications.oracle.rules.partial_work import endings_around, is_left_by_failure
 from chaosctl.applications.oracle.wording.differences import Difference
+from chaosctl.applications.reference.projections import Step
 
 
 class Harm(StrEnum):
@@ -27,12 +28,15 @@ class Harm(StrEnum):
     DOUBLED = "Acknowledged work is doubled"
     WRONG = "An acknowledged request left wrong data"
     NOT_ATOMIC = "A failed request was not atomic"
+    OVERCOMPENSATED = "More was undone than had been done"
 
 
 def harm_of(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm | None:
     """Return the harm, or None if the anomaly is not about wrong data of the request itself."""
     if anomaly.type not in (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE, NO_REFERENCE, SAME_VALUE):
         return None
+    if anomaly.type is NOT_UNDONE and reversed_columns(anomaly, analysis):
+        return Harm.OVERCOMPENSATED
     answers = zip(analysis.trial.answers, analysis.has_failed, strict=True)
     failures = [has_failed or answer.is_refusal for answer, has_failed in answers]
     is_acknowledged = not all(failures) or analysis.ends_with_other_success
@@ -42,9 +46,24 @@ def harm_of(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnal
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
         is_of_failed_attempt = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(analysis))
         return Harm.NOT_ATOMIC if is_of_failed_attempt else Harm.WRONG
-    if anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis):
+    trends = {difference.trend for difference in differences}
+    is_left_by_loser = anomaly.ending is Ending.ONE_FAILS and "more" in trends and "less" not in trends
+    if is_left_by_loser or (anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)):
         return Harm.NOT_ATOMIC
     return _harm_to_acknowledged_work(anomaly, differences, analysis)
+
+
+def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
+    """Return the numbers that have moved against the request's work, such as a balance that a purchase has raised."""
+    usual = [row for run in analysis.reference.runs_of([analysis.request.name]) for row in run.changes]
+    columns = set()
+    for row in (each for each in anomaly.rows.surplus if each.verb == "changed"):
+        for path in row.cells:
+            steps = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
+            is_amount = isinstance(analysis.comparison.project(row).get(path), Step)
+            if is_amount and steps and all(step * row.step_at(path) < 0 for step in steps):
+                columns.add(f"{row.table}.{path}")
+    return columns
 
 
 def _harm_to_acknowledged_work(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm:

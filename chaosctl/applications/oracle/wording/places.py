@@ -269,7 +269,7 @@ def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tup
     """Yield each trace with its occasion, the nearest to the fault first."""
     for other in others:
         if other.fault == trial.reset_for_stacks and (trace := _trace_at_fault(other)):
-            yield trace, "after a reset at the same message"
+            yield replace(trace, error=""), ""
     if trace := _trace_at_fault(trial):
         yield trace, "in this trial"
     for trace in trial.stacks.first_attempt:

@@ -1,12 +1,20 @@
-"""How is such a bug usually fixed? A question to the user gets no remedy, because it may be no bug."""
+"""How is such a bug usually fixed? A wrong remedy costs more than none, so a finding gets one only if its data fits it.
+
+A question to the user gets none either, because it may be no bug.
+"""
 
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
+from chaosctl.applications.oracle.wording.harm import Harm
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
 
 _ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
 _OUTBOX = "Commit a record of the remaining work with the data (an outbox), and retry that work until it is confirmed."
+_ONE_COMMAND = "Make these writes in one command, transaction or script."
+_IDEMPOTENCY_KEY = "Give the work an idempotency key, and check and store that key atomically with the effect."
+_ONE_CALL = "Let only one attempt claim the work before it calls, and send an idempotency key if the callee takes one."
+_UNDO_ONCE = "Let a compensation undo only what was done, and only once: record it in the transaction of its effect."
 _ROW_LOCK = "Take a row lock before the read (SELECT ... FOR UPDATE), or let one UPDATE or a unique constraint decide."
 _ATOMIC_COMMAND = "Check and write in one atomic command or script, or hold a lock across both."
 _CACHE = "If one store is a cache, clear it after the commit and version its keys. Otherwise, hold a lock across both."
@@ -25,7 +33,6 @@ _BY_KIND: dict[SymptomKind, str] = {
     "harms others": "Limit each cleanup and recovery to the rows of its own request.",
     "stuck": "Reconnect after an error, give each wait a timeout, and release connections and locks on every path.",
     "in doubt": _DECISION,
-    "doubled": "Give the work an idempotency key, and store it under a unique constraint together with the effect.",
     "deadlock": "Take locks in the same order everywhere, and retry the transaction after a deadlock.",
     "refused": "Retry the transaction after a conflict, or answer with 409.",
     "hangs": "Set a timeout on that call.",
@@ -36,13 +43,17 @@ _BY_KIND: dict[SymptomKind, str] = {
 
 
 def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
-    """Return one sentence, or "" for a question."""
+    """Return one sentence, or ""."""
     if symptom.is_question:
         return ""
     crashed = warm_up.services.get(str(trial.fault.get("target")))
     if crashed and crashed.why_it_forgets and symptom.kind in ("harms others", "lost"):
         return _DURABLE
-    return _for_hold(symptom, trial) or _BY_KIND.get(symptom.kind) or _for_atomicity(symptom, trial, warm_up)
+    if symptom.kind == "stuck" and trial.waiting.outage:
+        return ""  # A worker that has lost its connection looks like one that has abandoned a single job.
+    if symptom.harm is Harm.OVERCOMPENSATED:
+        return _UNDO_ONCE
+    return _for_hold(symptom, trial) or _BY_KIND.get(symptom.kind) or _for_harm(symptom, trial, warm_up)
 
 
 def _for_hold(symptom: Symptom, trial: Trial) -> str:
@@ -63,19 +74,28 @@ def _for_hold(symptom: Symptom, trial: Trial) -> str:
     return ""
 
 
-def _for_atomicity(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
+def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
     """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
     messages = [message for name in trial.requests for message in warm_up.request(name).messages]
-    if trial.race:
-        return _for_race(symptom, messages)
     commits = [message for message in messages if message.commits and not message.is_answer]
+    links = {(message.source, message.dest) for message in commits}
+    uses_one_store = len(links) == 1 and warm_up.role_of(commits[0].dest) == "server"
+    has_separate_commits = uses_one_store and len(commits) > 1
+    if trial.race and not (symptom.harm is Harm.NOT_ATOMIC and has_separate_commits):
+        return _for_race(symptom, messages)
+    if symptom.harm is Harm.DOUBLED:
+        return _ONE_CALL if all(warm_up.role_of(name) == "stub" for name in symptom.subjects) else _IDEMPOTENCY_KEY
+
+    # A value that is merely wrong, or a failed assertion, may as well come from a fallback or a job that ran again.
+    was_interrupted = symptom.harm is Harm.WRONG and has_separate_commits and trial.answers[0].is_error
+    if symptom.harm not in (Harm.LOST, Harm.NOT_ATOMIC) and not was_interrupted:
+        return ""
     if any(message.is_prepare for message in commits):
         return _DECISION
-    links = {(message.source, message.dest) for message in commits}
-    uses_one_database = len(links) == 1 and commits[0].is_sql
-    if uses_one_database:
-        return _ONE_TRANSACTION
-    return _LATE_ACK if warm_up.request(trial.requests[0]).is_async else _OUTBOX
+    if uses_one_store:
+        return _ONE_TRANSACTION if commits[0].is_sql else _ONE_COMMAND if has_separate_commits else ""
+    for_missing_work = _LATE_ACK if warm_up.request(trial.requests[0]).is_async else _OUTBOX
+    return "" if symptom.kind == "doubled" else for_missing_work
 
 
 def _for_race(symptom: Symptom, messages: list[UsualMessage]) -> str:

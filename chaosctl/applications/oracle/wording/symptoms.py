@@ -24,7 +24,7 @@ from chaosctl.applications.oracle.wording.differences import (
     differences_of,
     names_text,
 )
-from chaosctl.applications.oracle.wording.harm import Harm, harm_of
+from chaosctl.applications.oracle.wording.harm import Harm, harm_of, reversed_columns
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
@@ -130,6 +130,8 @@ def _has_background_work(analysis: TrialAnalysis) -> bool:
 
 def _doubt_about_data(anomaly: Anomaly, differences: list[Difference], trial: Trial) -> str:
     """Return why the data that was read may not be final, or "" if it is."""
+    if anomaly.type is invariants.WORK_STUCK:  # The restart is the proof, and the rows only illustrate it.
+        return ""
     reason = trial.observation.read_error
     if not reason and _may_be_late(anomaly):
         reason = trial.waiting.pending
@@ -216,6 +218,14 @@ def _differences(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Difference]:
     differences = differences_of(anomaly.rows, anomaly.expected, analysis)
     if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
         differences.sort(key=lambda difference: difference.table == anomaly.facts["table"])
+    elif anomaly.type is invariants.NOT_UNDONE:
+        columns = reversed_columns(anomaly, analysis)
+        differences.sort(key=lambda difference: difference.name not in columns)
+    elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
+        columns = {f"{row.table}.{path}" for row in anomaly.rows.surplus for path in analysis.unfinished_paths(row)}
+        differences = [each.staying() if each.name in columns else each for each in differences]
+        if anomaly.type is invariants.WORK_STUCK:
+            differences.sort(key=lambda difference: difference.name not in columns)
     return differences
 
 
