@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.services.linux.scenario_network import isolating_scenarios, network_for_iteration
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.test_explore_application import explore, run_chaosctl
@@ -73,10 +75,10 @@ def test_a_bug_is_found_in_the_program_that_has_it_and_its_regression_test_fails
 
 
 def test_a_load_reaches_every_replica_of_every_program(wallet):
-    process = run_chaosctl("run", wallet, "--set=faults=[]", "--set=duration=1s", "--set=workload.rate=3")
+    process = run_chaosctl("run", wallet, "--set=faults=[]", "--set=duration=2s", "--set=workload.rate=3")
     assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN), process.stdout + process.stderr
-    for node in ("bank", "cash", "points-1", "points-2"):
-        assert any("POST /accounts" in log.read_text() for log in Path("results").glob(f"*/*/nodes/{node}/*.log"))
+    calls = workload_calls(read_run(Path("results/wallet/latest")).recording)
+    assert {call.invoked.node for call in calls if call.invoked.time > 0} == {"bank", "cash", "points-1", "points-2"}
 
 
 def test_under_compose_each_program_has_a_port_of_its_own_even_if_it_publishes_none():
