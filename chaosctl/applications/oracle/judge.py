@@ -94,7 +94,8 @@ def find_symptoms(trial: Trial, reference: ReferenceBehavior) -> tuple[TrialAnal
 def _with_extra_tables(symptom: Symptom, analysis: TrialAnalysis, in_question: list[str]) -> Symptom:
     is_about_own_rows = symptom.kind in ("race", "doubled", "lost", "half done", "not undone", "extra", "instead")
     if symptom.kind == "undone":  # A log's entry about a retry looks a little like an abort.
-        is_about_own_rows = not any(diff.abort and diff.abort.is_evident for diff in analysis.diffs)
+        abort = analysis.diffs[0].abort
+        is_about_own_rows = not (abort and (abort.is_evident or abort.new_statuses))
     if not (is_about_own_rows and symptom.differences):
         return symptom
     tables, columns = find_extra_tables(analysis)

@@ -39,6 +39,14 @@ CAUSES = {
     "job-table": {},
     # MLflow looks for a tag and then inserts it. The loser of a race gets the unique violation as a 400.
     "mlflow": {"POST /api/*.*/mlflow/runs/set-tag, refused: answers": 1},
+    # designs/designs.py has one bug. All else is a question.
+    "designs": {
+        "POST /forgotten/*, not undone: ledger": 1,
+        "other values": 1,
+        "differs: session:{id}": 1,
+        "differs: hits:{id}": 1,
+    }
+    | {f"POST /{route}/*, undone": 1 for route in ("version", "items", "key", "refund", "number", "step", "captured")},
     # Small programs with one planted bug. Their twins, whose names end with "-good", must have no symptom.
     "bankfeed-bug": {"missing: entries": 4},  # A job that runs again flips the signs back.
     "crm-bug": {"POST /deals, doubled: auditlog": 4, "POST /deals/*/win, doubled: auditlog": 3},  # A stale buffer.
@@ -62,12 +70,23 @@ CAUSES = {
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
 
 
+def judged_instances(name, ignore=()):
+    empty = RecordingBuilder().call("pay", 0, 1).recording()
+    instances = groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node)
+    return [judge_trials(replace(empty, events=list(events)), ignore) for _instance, events in instances]
+
+
+def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passes():
+    [(_reference, [judgement])] = judged_instances("counted-retry")
+    [question] = judgement.symptoms
+    assert (question.is_question, question.columns) == (True, ["checkoutdb/purchase.retries"])
+    assert not judged_instances("counted-retry", question.columns)[0].judgements[0].symptoms
+
+
 @pytest.mark.parametrize("name", CAUSES)
 def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     suspects, trial_count = [], 0
-    for _instance, events in groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node):
-        recording = replace(RecordingBuilder().call("pay", 0, 1).recording(), events=list(events))
-        reference, judgements = judge_trials(recording, ())
+    for reference, judgements in judged_instances(name):
         trial_count += len(judgements)
         suspects += [
             suspect_of(each.trial, symptom, reference.warm_up) for each in judgements for symptom in each.symptoms

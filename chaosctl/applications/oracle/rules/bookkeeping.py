@@ -125,9 +125,10 @@ def _is_state(row: Change, expected: Change, path: str, analysis: TrialAnalysis)
         return not (path not in expected.cells or row.step_at(path) > expected.step_at(path) >= 0)
     for statuses in analysis.statuses.values():
         passed = statuses.usually_passed(row, path)
-        if is_text(value) and value in passed:
-            return True
         status_paths = statuses.usual_status_paths(row)
+        if (is_text(value) and value in passed) or (path in status_paths and path in statuses.unfinished_paths(row)):
+            return True
+        # Beside a status that says done, a column may name who wrote last, or count what recovery did not count.
         is_done = any(each in status_paths for each in statuses.done_paths(row) if each != path)
         if (value in passed or path in status_paths) and not is_done:
             return True
