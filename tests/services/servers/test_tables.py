@@ -11,6 +11,7 @@ from tests.services.backends.conftest import server  # noqa: F401 - a fixture.
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 POSTGRESQL_VALUES = r"""
+    '7'::xid8, '0/16B3748'::pg_lsn,
     'infinity'::timestamptz, '-infinity'::timestamp, '10000-01-01'::date, '0044-03-15 BC'::date, '24:00'::time,
     '24:00+01'::timetz, '100000000 years'::interval, '{infinity}'::date[], '[2020-01-01,infinity)'::tstzrange,
     'NaN'::numeric, 1e1000::numeric, '-Infinity'::float8, '{"a": "\ud800"}'::json, '"\ud800"'::json, '[1e999]'::jsonb,
@@ -37,6 +38,7 @@ def read_postgresql(address):
         connection.commit()
         reading = read(PostgreSqlScanner, connection)
     assert sorted(reading.hidden) == ["closed", "filtered"]
+    assert reading.tables["odd"].references.keys() == {"column1", "column2"}, "the server's own numbers are IDs"
     return reading
 
 
