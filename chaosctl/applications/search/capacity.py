@@ -29,16 +29,18 @@ class Capacity:
         self._bytes_at_start = available_bytes()
         self._since_s, self._idle_s = time.monotonic(), _idle_s()
 
-    def has_room(self, instance_count: int) -> bool:
-        """Return whether CPU and memory were free in a new window. At most one call per window returns True."""
+    def has_idle_cpu(self) -> bool:
+        """Return whether CPU was free in a new window. At most one call per window returns True."""
         elapsed_s = time.monotonic() - self._since_s
         if elapsed_s < WINDOW_S:
             return False
         earlier_idle_s = self._idle_s
         self._since_s, self._idle_s = time.monotonic(), _idle_s()
+        return (self._idle_s - earlier_idle_s) / elapsed_s >= MIN_IDLE_CORES
+
+    def has_memory(self, instance_count: int) -> bool:
         bytes_per_instance = max(MIN_INSTANCE_BYTES, (self._bytes_at_start - available_bytes()) / instance_count)
-        is_idle = (self._idle_s - earlier_idle_s) / elapsed_s >= MIN_IDLE_CORES
-        return is_idle and available_bytes() >= 2 * bytes_per_instance
+        return available_bytes() >= 2 * bytes_per_instance
 
 
 def _idle_s() -> float:

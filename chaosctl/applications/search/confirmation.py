@@ -2,6 +2,7 @@
 
 A *suspect* is a trial that went wrong. Its instance has seen many other faults, and one of those may be the real cause.
 So one suspect of each cause runs again on an instance that does nothing else, as its regression test would.
+No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
 """
 
 from chaosctl.applications.oracle.verdict.causes import group_by_cause
@@ -29,26 +30,27 @@ class Confirmation:
         return {trial.name: trial for trial, done in self._pool.results(repeats=True) if done.suspect}
 
     def waiting_suspects(self) -> list[str]:
-        """Return the name of the next suspect for each cause that is neither confirmed nor given up."""
+        """Return the name of the next suspect for each cause that is neither confirmed nor given up.
+
+        The first suspect of a cause may be a poor one. So a better one still gets its turn, unless the bug is certain.
+        """
         repeated = self._pool.taken_trials(repeats=True)
-        confirmed = self.confirmed_trials()
+        again = {trial.name: done.suspect for trial, done in self._pool.results(repeats=True) if done.suspect}
         waiting = []
         for suspects in group_by_cause(self._pool.suspects()).values():
-            names = [suspect.name for suspect in suspects]
-            is_confirmed = any(name in confirmed for name in names)
-            is_given_up = len(repeated.intersection(names)) >= MAX_SUSPECTS_PER_CAUSE
-            untried = [name for name in names if name not in repeated]
-            if untried and not (is_confirmed or is_given_up):
-                waiting.append(untried[0])
+            confirmed = [again[each.name] for each in suspects if each.name in again]
+            untried = [each for each in suspects[:MAX_SUSPECTS_PER_CAUSE] if each.name not in repeated]
+            if confirmed:
+                untried = [each for each in untried if not (each.symptom.doubt or each.is_cut_short)]
+            if untried and all(each.symptom.doubt for each in confirmed):
+                waiting.append(untried[0].name)
         return waiting
 
-    def needs_worker(self) -> bool:
-        """Return whether an instance should start for the suspects. After one has failed, the next runs alone."""
-        if self._pool.active(repeats=True):
-            return False
-        if self._pool.failed(repeats=True) and self._pool.present():
-            return False
-        return self._next_trial() is not None
+    def is_due(self) -> bool:
+        """Return whether a suspect is being repeated, or can be."""
+        if any(worker.trial for worker in self._pool.active(repeats=True)):
+            return True
+        return self._next_trial() is not None and not self._pool.has_given_up(repeats=True)
 
     def give_suspect(self) -> None:
         """Give the next suspect to the worker if it is idle, or dismiss it if no more can come."""

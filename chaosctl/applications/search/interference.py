@@ -37,13 +37,19 @@ class InterferenceGuard:
         is_any_starting = any(worker.has_machine and not worker.is_warm for worker in self._pool.active())
         return self._can_coexist or not is_any_starting
 
+    def must_repeat_alone(self) -> bool:
+        """Return whether a shared file, or the failure of an earlier attempt, forbids others beside the repetitions."""
+        return bool(self._record.shared_file or self._pool.failed(repeats=True))
+
     def may_start(self, *, repeats: bool) -> bool:
         """Return whether a new instance may start beside those that are present."""
         others = self._pool.present()
         if not others:
             return True
+        if repeats and self.must_repeat_alone():
+            return False
         if self._record.shared_file:
-            if repeats or any(worker.repeats for worker in others):  # Suspects are repeated alone then.
+            if any(worker.repeats for worker in others):
                 return False
             if not self._schedule.basis:  # Only a whole warm-up shows whether the file is also read.
                 return False

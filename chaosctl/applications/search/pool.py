@@ -103,14 +103,16 @@ class WorkerPool:
     def is_limited_by_load(self) -> bool:
         return self._capacity is not None
 
-    def has_room(self) -> bool:
-        """Return whether another instance fits beside those that are present."""
+    def has_room(self, *, repeats: bool) -> bool:
+        """Return whether another instance fits beside those that are present. One for suspects gets their CPU."""
         present_count = len(self.present())
         if present_count == 0:
             return True
         if self.max_workers <= 1:
             return False
-        return self._capacity is None or self._capacity.has_room(present_count)
+        if self._capacity is None:
+            return True
+        return (repeats or self._capacity.has_idle_cpu()) and self._capacity.has_memory(present_count)
 
     def start(self, *, repeats: bool) -> None:
         worker = Worker(repeats)
@@ -153,6 +155,12 @@ class WorkerPool:
         self._note_folder(worker, results / Path(started.folder).resolve().relative_to(results.resolve()))
 
     # Ending.
+
+    def make_room(self) -> None:
+        """Dismiss the newest worker of the plan that has no trial, unless a worker is leaving already."""
+        unoccupied = [worker for worker in self.active(repeats=False) if not worker.trial]
+        if unoccupied and self.active() == self.present():
+            unoccupied[-1].dismiss()
 
     def dismiss_unoccupied(self) -> None:
         """Dismiss the workers of the plan that have no trial.

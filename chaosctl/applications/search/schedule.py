@@ -113,7 +113,7 @@ class Schedule:
 
         left_s = self.estimate_left_s(worker_count)
         if self._pool.is_limited_by_load and left_s is not None:
-            return not self._is_room_reserved() and left_s > 2 * self._warm_up_s
+            return left_s > 2 * self._warm_up_s
         waiting_count = len(self.waiting_trials()) if self.basis else ASSUMED_TRIALS
         left_count = min(waiting_count, self._options.limit or ASSUMED_TRIALS)
         return left_count > MIN_TRIALS_PER_INSTANCE * worker_count
@@ -124,13 +124,6 @@ class Schedule:
             return None
         work_s = len(self.waiting_trials()) * sum(self._durations_s) / len(self._durations_s)
         return work_s / max(1, worker_count)
-
-    def _is_room_reserved(self) -> bool:
-        """Return whether the first instance for suspects is yet to start. It goes first, since the verdict needs it."""
-        if self._record.shared_file:  # It will run alone, after the plan.
-            return False
-        has_started = any(worker.repeats for worker in self._pool.workers)
-        return bool(self._pool.suspects()) and not has_started
 
     def _next_trial(self, worker: Worker, *, may_crash: bool) -> PlannedTrial | None:
         """Return the best trial for a worker, which is the first of the plan but for two preferences.

@@ -1,8 +1,8 @@
 """Gives the trials of one plan to several instances of an application, and repeats the suspects on a new one.
 
-    instance 1    start, warm-up | trial | trial  | trial (suspect) | trial |
-    instance 2        start, warm-up | outage                 | trial | trial |
-    repeats                                             start, warm-up | suspect |
+    instance 1    start, warm-up | trial | trial (suspect) |                          | trial | trial |
+    instance 2        start, warm-up | trial | outage            |                    | trial |
+    repeats                                                  start, warm-up | suspect |
 
 The search is one loop in one thread: it gives orders, handles the reports that have arrived, and ends when no instance
 is left. The decisions belong to these parts, each of which knows only those above it:
@@ -93,24 +93,39 @@ class Searcher:
             self._pool.share_warm_up_cache(basis.up)
 
     def _give_orders(self) -> None:
-        self._schedule.give_trials(may_crash=self._guard.may_crash())
         self._schedule.end_overdue_trials()
-        if self._schedule.needs_worker() and self._may_start(repeats=False):
-            self._pool.start(repeats=False)
-
         self._confirmation.give_suspect()
-        if self._confirmation.needs_worker() and self._may_start(repeats=True):
-            self._progress.say("Starting new servers, to repeat the suspects there.")
-            self._pool.start(repeats=True)
+        if self._confirmation.is_due():
+            self._provide_repeater()
+        else:
+            self._schedule.give_trials(may_crash=self._guard.may_crash())
+            if self._schedule.needs_worker() and self._may_start(repeats=False):
+                self._pool.start(repeats=False)
 
         if not self._schedule.has_trials():
             self._pool.dismiss_unoccupied()
+
+    def _provide_repeater(self) -> None:
+        """Start an instance for the suspects unless there is one. If it does not fit, those of the plan make way."""
+        pool = self._pool
+        if repeaters := pool.active(repeats=True):
+            if not repeaters[0].has_machine:
+                pool.make_room()
+        elif self._may_start(repeats=True):
+            self._progress.say("Starting new servers, to repeat the suspects there.")
+            pool.start(repeats=True)
+        elif self._guard.must_repeat_alone() or not pool.has_room(repeats=True):
+            pool.make_room()
+        else:  # The guard waits for a crash or a start, and the machine for that start may never become free.
+            for worker in pool.active():
+                if not worker.has_machine:
+                    worker.dismiss()
 
     def _may_start(self, *, repeats: bool) -> bool:
         if self._pool.has_given_up(repeats=repeats):
             return False
         # The room comes last, because asking for it uses up a measurement of the load.
-        return self._guard.may_start(repeats=repeats) and self._pool.has_room()
+        return self._guard.may_start(repeats=repeats) and self._pool.has_room(repeats=repeats)
 
     # Reports.
 
@@ -141,10 +156,13 @@ class Searcher:
             self._schedule.note_result(worker, result)
             if self._record.first_suspect_s is None and self._pool.suspects():
                 self._record.first_suspect_s = self._record.search_s
-                self._progress.say(self._status.text())
+            if done.suspect and result.trial.name in self._confirmation.waiting_suspects():
+                self._progress.say(printable(f"New suspect: {done.suspect.symptom.title} Fault: {result.trial.name}."))
         elif done.suspect:
             label = "Suspected" if done.suspect.symptom.doubt else "Found"
             self._progress.say(printable(f"{label}: {done.suspect.symptom.title}"))
+        else:
+            self._progress.say(printable(f"It did not go wrong again: {result.trial.name}."))
 
     def _on_ended(self, worker: Worker, ended: Ended) -> None:
         self._pool.note_ended(worker, ended)

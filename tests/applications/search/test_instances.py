@@ -195,6 +195,18 @@ def test_nothing_stays_after_a_signal_at_any_moment(moment, number):
     assert_nothing_stays()
 
 
+@pytest.mark.parametrize("workers", [1, 2])
+def test_ctrl_c_after_a_finding_keeps_its_verdict_and_its_test(workers):
+    write_till()
+    with exploring(f"--workers={workers}") as process:
+        wait_for_line(process, "New suspect: ")
+        wait_for_line(process, "Found: ")
+        process.send_signal(signal.SIGINT)
+        result = result_of(process)
+    assert result["verdict"] == "fail"
+    assert Path(result["findings"][0]["file"]).is_file()
+
+
 # Reports.
 
 

@@ -6,6 +6,7 @@ from collections import deque
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.verdict.causes import Cause, Suspect
@@ -14,7 +15,7 @@ from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.search import bookkeeping, pool, schedule, search
-from chaosctl.applications.search.instance import Done, Failed, Finish, Job, Up, Waiting
+from chaosctl.applications.search.instance import Done, Failed, Finish, Job, Try, Up, Waiting
 from chaosctl.applications.search.instances import Ended
 from chaosctl.applications.search.resume import changes_between
 from chaosctl.applications.search.sharing import Shares
@@ -34,6 +35,8 @@ class FakeInstance:
         self.trials = []
 
     def send(self, order):
+        if isinstance(order, Try):
+            self.cluster.log.append("repetition" if "count" in order.fault else "trial")
         self.steps.append(order)
 
     def interrupt(self):
@@ -94,15 +97,15 @@ class FakeCluster:
         self.threads, self.failure_rate = chance.choice([1, 2, 4]), chance.choice([0, 0, 0.01, 0.05, 0.5])
         self.wreck_rate, self.sharing_trial = chance.choice([0, 0.1, 1]), chance.choice(["", "", "t2", "t19"])
         self.why_not_twice = chance.choice(["", "all would share a file"])
-        self.instances, self.turns = [], 0
+        self.instances, self.turns, self.log = [], 0, []
         self.interruption, self.interrupted_turn = threading.Event(), chance.randrange(60)
 
     def start(self, _job, listener):
         self.instances.append(FakeInstance(self, listener))
         return self.instances[-1]
 
-    def say(self, _text):
-        pass
+    def say(self, text):
+        self.log.append(text.partition(":")[0])
 
     def show(self, _text):
         self.turns += 1
@@ -171,6 +174,29 @@ def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(wor
         ran = [name for each in cluster.instances for name in each.trials]
         assert sorted(ran) == sorted([*(trial.name for trial in PLAN), *BUGS]), seed
         assert not disk.record.is_interrupted
+
+
+@pytest.mark.parametrize("workers", [1, 2, 4])
+def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers):
+    for seed in range(15):
+        cluster = FakeCluster(seed)
+        cluster.failure_rate, cluster.why_not_twice = 0, ""
+        run_search(cluster, FakeDisk(), workers=workers)
+        assert cluster.log.count("New suspect") == len(BUGS), seed
+        for position, line in enumerate(cluster.log):
+            if line == "New suspect":
+                assert "trial" not in cluster.log[position : cluster.log.index("Found", position)], seed
+
+
+@pytest.mark.parametrize(("doubt", "repeated"), [("", ["t2"]), ("It may be late.", ["t2", "t19"])])
+def test_a_cause_is_repeated_again_only_if_a_later_suspect_can_remove_a_doubt(monkeypatch, doubt, repeated):
+    first = suspect_in("t2")
+    suspects = {"t2": replace(first, symptom=replace(first.symptom, doubt=doubt)), "t19": replace(first, name="t19")}
+    monkeypatch.setitem(globals(), "suspect_in", suspects.get)
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.failure_rate, cluster.sharing_trial = 0, ""
+    run_search(cluster, disk, workers=1)
+    assert [name for name, _ in counted(cluster, disk, repeats=True)] == repeated
 
 
 def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
