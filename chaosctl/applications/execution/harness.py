@@ -193,30 +193,42 @@ class Harness:
         self, steps: Sequence[Step], requests: list[Request], *, answers_at_once: bool = False
     ) -> ObservedRun:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
-        await self.client.wait_for_quiet()
-        await self.watcher.begin({request.key for request in requests})
-        since_ns = self._clock.now_ns()
-        replies, changes = [], []
+        since_ns = await self.begin_run(requests)
+        replies, runs = [], []
         for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
             sent_ns = self._clock.now_ns()
             replies.append(await self.client.send(request, replica))
             if answers_at_once:
                 request.respond(replies[0].response)
-            await self._wait_for_messages(step, steps, sent_ns)
-            changes.append(await self._changes_after_declared_work(since_ns))
+            is_in_order = steps[0].number <= steps[-1].number and (replica == 0 or request.key != requests[0].key)
+            await self._wait_for_messages(step, steps, sent_ns, is_in_order=is_in_order)
+            runs.append(await self.read_run(replies, since_ns))
+        return runs[-1]._replace(first_changes=runs[0].changes if steps[0] is not steps[-1] else [])
 
-        first_changes = changes[0] if steps[0] is not steps[-1] else []
+    async def begin_run(self, requests: list[Request]) -> int:
+        """Wait until the application is idle, count the changes of these requests from then on, and return the time."""
+        await self.client.wait_for_quiet()
+        await self.watcher.begin({request.key for request in requests})
+        return self._clock.now_ns()
+
+    async def read_run(self, replies: list[Reply], since_ns: int) -> ObservedRun:
+        """Return what has happened since `begin_run`."""
+        changes = await self._changes_after_declared_work(since_ns)
         messages = self.client.messages_since(since_ns)
         lacks_effect = self.application.awaits_effects(since_ns)
-        return ObservedRun(replies, changes[-1], first_changes, messages, lacks_effect=lacks_effect)
+        return ObservedRun(replies, changes, [], messages, lacks_effect=lacks_effect)
 
-    async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int) -> None:
-        """Wait until one of the steps of a reference run causes no more messages."""
+    async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int, *, is_in_order: bool) -> None:
+        """Wait until one of the steps of a reference run causes no more messages.
+
+        If its user sends it in the order of the scenario, earlier reference runs have shown what to wait for.
+        """
         client = self.client
-        if step.quiet_ns and len(steps) == 1:  # An earlier reference run has shown what to wait for.
+        if step.quiet_ns and is_in_order:
             await client.wait_for_messages(sent_ns, step.work)
             await client.wait_for_quiet(step.quiet_ns)
-            return
+            if len(steps) == 1 or not client.missing_since(sent_ns, step.work):
+                return
         await client.wait_for_quiet()
         has_committed = any(message.commits for message in client.activity_since(sent_ns))
         if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):

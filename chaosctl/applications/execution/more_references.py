@@ -171,11 +171,19 @@ class MoreReferences:
         steps, race = order
         count = len(self.harness.reference.runs_of([step.name for step in steps], race))
         for _ in range(max(1, wanted - count)):
-            run = await self._take(order)
+            run = self._take_usual_probe(order) or await self._take(order)
             if not self._is_usual(run):
                 return False
             self.harness.add(run)
         return True
+
+    def _take_usual_probe(self, order: Order) -> ReferenceRun | None:
+        """Return the trial's probe as a run, once. One that differs proves nothing so soon after the fault."""
+        probe, self.health.probe_run = self.health.probe_run, None
+        if probe is None or len(order[0]) > 1:
+            return None
+        run = self.harness.redacted(*order, probe)
+        return run if self._is_usual(run) and not run.lacks_effect else None
 
     def _is_usual(self, run: ReferenceRun) -> bool:
         """Return whether the oracle would be done with a trial that has nothing but this run after it."""

@@ -2,6 +2,9 @@
 
 A probe is an iteration of the scenario up to some step, with no fault. It passes if each step gets its usual answer and
 causes its usual work. Each replica gets one, because only the replica that met the fault may be stuck.
+
+Starting the scenario is often the slowest part of a trial. So if the first probe sends the trial's own request, its
+changes are read too, and `more_references.py` needs no further iteration to look for lasting harm.
 """
 
 import math
@@ -9,7 +12,7 @@ from collections.abc import Callable
 from contextlib import closing
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
-from chaosctl.applications.execution.harness import Harness
+from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.records.trials import Outage, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
@@ -34,6 +37,9 @@ class Probes:
     """The probes after one trial, or of all requests if `trial` is None. `say` tells the user about a long wait."""
 
     def __init__(self, harness: Harness, trial: Trial | None, say: Callable[[str], None]) -> None:
+        self.run: ObservedRun | None = None
+        """What the trial's request has changed as a probe, if that was read, and all probes passed at once."""
+        self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
@@ -67,6 +73,7 @@ class Probes:
         work_timeout_ns = self._client.wait_limit_ns
         if not (unserved := await self._send_round(work_timeout_ns)):
             return []
+        self.run = self._request_to_read = None
         self._say("waiting for the application to recover")
         while unserved and self._clock.now_ns() < deadline_ns:
             await self._clock.sleep(BACKOFF_NS)
@@ -106,11 +113,23 @@ class Probes:
         return unserved
 
     async def _probe(self, step: Step, replica: int, work_timeout_ns: int) -> None:
+        is_read = step.name == self._request_to_read and replica == 0
         with closing(self._harness.start(step.scenario)) as playback:
             request = await playback.go_to(step, replica, work_timeout_ns=work_timeout_ns)
+            since_ns = await self._harness.begin_run([request]) if is_read else 0
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
         if self._harness.reference.has_failed(step.name, self._harness.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
+        if is_read:
+            await self._client.wait_for_quiet(step.quiet_ns)
+            self.run = await self._harness.read_run([reply], since_ns)
+
+
+def _ends_cleanly(trial: Trial, reference: ReferenceBehavior) -> bool:
+    """Return whether a trial leaves neither unfinished work nor many dead connections, which could outlast a probe."""
+    if trial.race or trial.is_failover or trial.not_injected_reason or _crashes_server(trial, reference):
+        return False
+    return not (trial.fault.get("burst") or trial.hold.hung_s or trial.waiting.pending)
 
 
 def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:

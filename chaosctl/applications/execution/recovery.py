@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.harness import Harness
+from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.probes import Probes, needs_probes
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.records.trials import (
@@ -31,12 +31,14 @@ class RecoveryCheck:
     """Whether even a restart did not repair the application."""
     last_fault: tuple[Trial, int] | None = None
     """The last trial whose fault has happened since a restart, and when that fault ended."""
+    probe_run: ObservedRun | None = None
+    """The `run` of the last probes after the current trial."""
 
     async def before_trial(self) -> None:
         """Restart the programs if the last fault may have silenced a replica, which no probe would show."""
         if self.last_fault and not await self.replicas.work_after(*self.last_fault):
             await self.renew_programs()
-        self.last_fault = None
+        self.last_fault = self.probe_run = None
 
     async def after_trial(self, trial: Trial, known_causes: set[str], *, looks_wrong: bool) -> RecoveryResult:
         """End the trial's two-phase commits, and send probes unless the trial has shown that all programs work."""
@@ -51,7 +53,9 @@ class RecoveryCheck:
     async def probe(self, trial: Trial | None, known_causes: set[str]) -> RecoveryResult:
         """Probe what a trial has touched, or everything, and restart the programs if that keeps failing."""
         is_hasty = STUCK in known_causes
-        outage = await Probes(self.harness, trial, self.say).find_outage(self.recovery, is_hasty=is_hasty)
+        probes = Probes(self.harness, trial, self.say)
+        outage = await probes.find_outage(self.recovery, is_hasty=is_hasty)
+        self.probe_run = probes.run
         if outage is None:
             return RecoveryResult()
         self.is_broken = not outage.did_restart_help

@@ -8,6 +8,7 @@ key, which is the bug. These environment variables make it worse:
     SPOOL         It does so for each call that has failed.
     LOG           It appends to this file for each request, and never reads it.
     POLL          It asks the bank for this path again and again.
+    REPEAT        After the first call that has failed, it creates this file, and makes an extra call while that exists.
     WRECK         After the first reset of a call for /ship, it creates this file, and answers 500 while that exists.
 """
 
@@ -42,6 +43,7 @@ def call_bank(path):
                 return 200
         except (OSError, HTTPException):
             append_to("SPOOL")
+            append_to("REPEAT")
             if action == "ship":
                 append_to("WRECK")
     return 503
@@ -66,6 +68,8 @@ class Handler(BaseHTTPRequestHandler):
             return self.do_GET()
         append_to("JOURNAL")
         append_to("LOG")
+        if os.path.exists(os.environ.get("REPEAT", "")):
+            call_bank("/pay")
         return self.do_GET(500 if os.path.exists(os.environ.get("WRECK", "")) else call_bank(self.path))
 
 
