@@ -13,6 +13,7 @@ from benchmarks.rows import Row
 SCRIPTS = (
     "application",
     "compose",
+    "search_time",
     "etcd",
     "growth",
     "http_load",

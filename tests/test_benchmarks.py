@@ -31,8 +31,8 @@ def bench(monkeypatch):
     return run
 
 
-SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose")]
-"""The other two are run by the tests of applications."""
+SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose", "search_time")]
+"""The others are run by the tests of applications."""
 
 SLOW_SCRIPTS = ("growth", "election_timeout", "failure_detectors", "staleness")
 
