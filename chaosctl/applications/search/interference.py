@@ -39,7 +39,8 @@ class InterferenceGuard:
 
     def must_repeat_alone(self) -> bool:
         """Return whether a shared file, or the failure of an earlier attempt, forbids others beside the repetitions."""
-        return bool(self._record.shared_file or self._pool.failed(repeats=True))
+        repeaters = [worker for worker in self._pool.workers if worker.repeats]
+        return bool(self._record.shared_file) or any(worker.failure or worker.is_disturbed for worker in repeaters)
 
     def may_start(self, *, repeats: bool) -> bool:
         """Return whether a new instance may start beside those that are present."""

@@ -199,6 +199,20 @@ def test_a_cause_is_repeated_again_only_if_a_later_suspect_can_remove_a_doubt(mo
     assert [name for name, _ in counted(cluster, disk, repeats=True)] == repeated
 
 
+def test_the_plan_makes_way_if_a_third_instance_never_works(monkeypatch):
+    def start(job, listener):
+        instance = FakeCluster.start(cluster, job, listener)
+        if sum(not each.has_ended for each in cluster.instances) > 2:
+            instance.steps[1] = instance.steps[2] = Up(exit_count=100)
+        return instance
+
+    cluster, disk = FakeCluster(0), FakeDisk()
+    cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
+    monkeypatch.setattr(cluster, "start", start)
+    run_search(cluster, disk, workers=2)
+    assert {name for name, _ in counted(cluster, disk, repeats=True)} == BUGS
+
+
 def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     monkeypatch.setattr(schedule, "OVERTIME_S", 0)
     monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
