@@ -217,11 +217,12 @@ class Hold:
         The timeout of a caller that only passes a request on matters no more when its own client has left.
         """
         client, wait_ns = self._client, short_wait_ns(self._timeout_ns)
-        if client.silence_ns() <= wait_ns + NS_PER_S:
+        if self._clock.now_ns() - held.time_ns <= wait_ns + NS_PER_S:
             return False
         if self._has_given_up():
             written = {name for each in client.activity_since(self._since_ns) for name in each.writes}
-            return not any(may_sweep(each, written) for each in client.messages_since(self._clock.now_ns() - wait_ns))
+            recent = client.messages_since(self._clock.now_ns() - wait_ns)
+            return client.silence_ns() > wait_ns and not any(may_sweep(each, written) for each in recent)
         caller = client.service_of(held.source)
         steps = [each for each in self._request.messages if each.source == caller and is_commit(each)]
         has_client_left = bool(self._replies) and not self._replies[0].response

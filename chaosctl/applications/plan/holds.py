@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.applications.records.trials import KnownRequest, UsualMessage, WarmUp, route_of
+from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
 from chaosctl.experiment.model import Race, Until
 
 
@@ -111,11 +111,15 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
 def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> set[str]:
     """Return the polled tables and keys in which a program, or one that it calls, has left work before this commit.
 
-    What it did for an earlier call of another program does not count, because `_calls` makes the next call late.
+    What it did for an earlier call of another program does not count, because `_calls` makes the next call late. Nor
+    does what it did before its own poll fetched the row, or before a failover can pause it in the background.
     """
     earlier: list[UsualMessage] = []
     for each in request.messages[: request.messages.index(commit)]:
-        if each.callee == commit.source and warm_up.role_of(each.caller) in ("api", "worker"):
+        is_other_call = each.callee == commit.source and warm_up.role_of(each.caller) in ("api", "worker")
+        is_job = each.is_delivery and each.dest == commit.source
+        is_left_to_failover = each.dest == CLIENTS and warm_up.services[commit.source].replicas > 1
+        if is_other_call or is_job or is_left_to_failover:
             earlier.clear()
         elif is_commit(each):
             earlier.append(each)

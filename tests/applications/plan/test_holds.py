@@ -1,6 +1,6 @@
 """Which messages the default plan holds until something happens."""
 
-from chaosctl.applications.records.trials import KnownLock
+from chaosctl.applications.records.trials import KnownLock, UsualMessage
 from tests.applications.plan.test_plan import ORDER, SELL, ask, charge, places, plan_of, request, transaction
 
 
@@ -30,6 +30,12 @@ def test_transaction_is_held_for_a_sweeper_only_after_a_commit_to_a_polled_table
     pay = request(ORDER, charge(), transaction("UPDATE orders", "INSERT outbox", name="COMMIT (UPDATE orders)"))
     assert places(plan_of(pay, polled=["orders"]), "hold until timer") == ["UPDATE orders"]
     assert places(plan_of(pay, polled=["outbox"]), "hold until timer") == []
+
+
+def test_a_poller_is_not_held_for_its_own_poll():
+    fetched = UsualMessage(source="db", dest="api", label="answer to SELECT orders", is_answer=True, is_delivery=True)
+    pay = request(ORDER, [fetched], transaction("UPDATE orders"), is_async=True)
+    assert places(plan_of(pay, polled=["orders"]), "hold until timer") == []
 
 
 def test_a_gateway_gets_one_hold_for_all_that_it_passes_on_and_a_stub_none():
