@@ -155,7 +155,10 @@ class MoreReferences:
                 yield (steps, None), SERIES_LENGTH
             if len(trial.answers) > 1:
                 for order in serial_orders(steps, trial.race):
-                    yield order, REFERENCE_RUN_COUNT
+                    # A retry counter makes a question of dozens of trials, and the run above looks for lasting harm.
+                    is_question = isinstance(advice, SampleAgain) and advice.is_question and not trial.race
+                    if not is_question or self._run_count(order) < REFERENCE_RUN_COUNT:
+                        yield order, REFERENCE_RUN_COUNT
         elif trial.has_broken_something and (differs_in or not self._has_shown_health(trial)):
             yield (steps, None), 0  # One run is enough to look for lasting harm.
 
@@ -168,14 +171,16 @@ class MoreReferences:
 
     async def _add_usual_runs(self, order: Order, wanted: int) -> bool:
         """Add at least one reference run, and up to the `wanted` number. Return False at the first that differs."""
-        steps, race = order
-        count = len(self.harness.reference.runs_of([step.name for step in steps], race))
-        for _ in range(max(1, wanted - count)):
+        for _ in range(max(1, wanted - self._run_count(order))):
             run = self._take_usual_probe(order) or await self._take(order)
             if not self._is_usual(run):
                 return False
             self.harness.add(run)
         return True
+
+    def _run_count(self, order: Order) -> int:
+        steps, race = order
+        return len(self.harness.reference.runs_of([step.name for step in steps], race))
 
     def _take_usual_probe(self, order: Order) -> ReferenceRun | None:
         """Return the trial's probe as a run, once. One that differs proves nothing so soon after the fault."""
