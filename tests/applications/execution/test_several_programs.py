@@ -15,20 +15,22 @@ from tests.services.requests.test_application import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 
-# The program that BUG names reads a counter and writes it back without a lock, so a race loses an update.
+# The program that BUG names reads a counter and writes it back without WATCH, so a race loses an update.
 PROGRAM = """
-import fcntl, http.server, os, sys, redis
+import http.server, os, sys, redis
 
 name, port = sys.argv[1:]
 store = redis.Redis.from_url(os.environ["STORE"])
 
+def add_one(transaction):
+    count = int(transaction.get(name) or 0)
+    transaction.multi()
+    transaction.set(name, count + 1)
+
 class Handler(http.server.SimpleHTTPRequestHandler):
     def do_POST(self):
-        with open(f"{name}.lock", "w") as lock:
-            if name != os.environ["BUG"]:
-                fcntl.flock(lock, fcntl.LOCK_EX)
-            if name != "bank":
-                store.set(name, int(store.get(name) or 0) + 1)
+        if name != "bank":
+            store.transaction(add_one, "nothing" if name == os.environ["BUG"] else name)
         self.send_response(200)
         self.end_headers()
         self.wfile.write(name.encode())
@@ -66,7 +68,8 @@ def wallet():
 
 @pytest.mark.conformance
 def test_a_bug_is_found_in_the_program_that_has_it_and_its_regression_test_fails_until_the_fix(wallet):
-    (finding,) = explore(wallet, "--only=points", "--limit=3")["findings"]
+    findings = explore(wallet, "--only=points", "--limit=3")["findings"]
+    (finding,) = (each for each in findings if "race" in each["cause"])  # redis-py also repeats an unanswered EXEC.
     assert (finding["verdict"], finding["requests"]) == ("fail", ["POST /accounts at points"])
     assert run_chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
 

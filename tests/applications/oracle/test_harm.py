@@ -99,6 +99,11 @@ HEADLINES = {
     "a new list": (app([appended(None, 1)]).fault([appended(None, 2)]), f"{DOUBLED}.*length is 2", "idempotency"),
     "two refunds": (PURCHASE.fault([FAILED, wallet(30)], ERROR), "More was undone.*balance ends 30 above", "only once"),
     "no refund": (PURCHASE.fault([FAILED, wallet(-30)], ERROR), f"{NOT_ATOMIC}.*balance ends 30 below", "retry its"),
+    "paid for nothing": (
+        saga([BOOKED, wallet(-30), at(3, ORDER)]).fault([FAILED, wallet(-30)]),
+        "ends 30 below.*orders gained no row",
+        "compensation",
+    ),
     "an orphaned task": (PURCHASE.fault([BOOKED, wallet(-30)], outage=ORPHAN), 'trips.status stays "started"', "^$"),
     "a fallback value": (TILL.fault([PAYMENT, stock(-4)]), WRONG, "^$"),
 }

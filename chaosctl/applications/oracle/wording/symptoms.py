@@ -74,7 +74,7 @@ def symptom_of(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
     else:
         harm, where = harm_of(anomaly, differences, analysis), _wrong_tables_text(differences)
         kind = _refined_kind(anomaly.type.kind, harm, analysis)
-        title = anomaly.type.title.format_map(facts)
+        title = anomaly.type.title.format_map(facts) + _missing_work_text(anomaly, analysis)
         details = _details(anomaly, analysis)
     if differences or trial.race:
         details += how_held(trial)
@@ -180,6 +180,18 @@ def _wrong_tables_text(differences: list[Difference]) -> str:
     """Return " (orders, stock)" if several tables are wrong, because only the reader knows which matters most."""
     tables = list(dict.fromkeys(difference.table for difference in differences))
     return f" ({names_text(tables)})" if len(tables) > 1 else ""
+
+
+def _missing_work_text(anomaly: Anomaly, analysis: TrialAnalysis) -> str:
+    """Return what an abort lacks if the client got a success, because that client counts on the whole work."""
+    is_refused = any(answer.is_refusal for answer in analysis.trial.answers)
+    if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
+        return ""
+    for diff in (each for each in analysis.diffs if each.ending is Ending.NO_FAULT):
+        for difference in differences_of(diff.wrong, diff.expected, analysis):
+            if difference.trend == "less":
+                return f" Nor is it done: {difference.sentence.format(diff.ending)}"
+    return ""
 
 
 def _as_partial_work(anomaly: Anomaly, analysis: TrialAnalysis) -> Between | None:
