@@ -336,6 +336,12 @@ def tmp_path(request, tmp_path_factory) -> Path:
     return tmp_path_factory.mktemp(f"{name}-{next(_folder_numbers)}", numbered=False)
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _python_of_the_tests_comes_first():
+    """Let planted programs and examples find the `python3` that has the drivers, even if it is not activated."""
+    os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+
+
 @pytest.fixture(autouse=True)
 def _each_test_works_in_its_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -75,4 +75,4 @@ def _run_with_needed_setting(
     try:
         return run_with_control(plan.with_override(need.override), results_folder, watch, notify)
     except RunError as error:
-        raise RunError(f"{error}\nchaosctl had added `--set {need.override}`, because {need.reason}") from error
+        raise RunError(f"{error}\nchaosctl had added the setting `{need.override}`, because {need.reason}") from error

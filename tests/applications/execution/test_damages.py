@@ -4,9 +4,7 @@ The store of a correct shop is damaged after the request of a real trial. chaosc
 is undone for the next. Only a cell that truly varies may pass, and only if "Not compared" lists it.
 """
 
-import os
 import random
-import sys
 from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
@@ -95,7 +93,6 @@ def try_damages(kind, tunnel, wait, endings):
 @pytest.mark.parametrize("kind", ["postgresql", "redis", pytest.param("mariadb", marks=pytest.mark.conformance)])
 def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
     require(kind)
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # Its `python3` has the drivers.
     endings, run = defaultdict(list), LateWork.run
 
     async def damage_and_wait(wait, *arguments):

@@ -7,7 +7,6 @@ The application is the shop in planted_application.py, which explains the bugs. 
 """
 
 import json
-import os
 import re
 import shutil
 import signal
@@ -24,11 +23,6 @@ from tests.services.requests.test_application import EXAMPLES, SHOP
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 
 CHAOSCTL = [sys.executable, "-m", "chaosctl"]
-
-
-@pytest.fixture(autouse=True)
-def _python_of_the_tests_comes_first(monkeypatch):
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
 
 
 @pytest.fixture

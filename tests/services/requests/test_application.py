@@ -4,8 +4,6 @@ Each experiment below runs a small program that lies beside this file, and whose
 In an experiment, `effects` list the requests that left a trace, and `pending` counts unfinished work.
 """
 
-import os
-import sys
 from pathlib import Path
 
 import pytest
@@ -265,9 +263,8 @@ LOST_REQUESTS = '{ kind = "reset", from = "worker", to = "bank", at = "1s", dura
 
 
 @pytest.fixture
-def run(tmp_path, monkeypatch):
+def run(tmp_path):
     """Return a function that runs an experiment, as TOML or a path. It skips the test if `servers` are missing."""
-    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
 
     def run(experiment, *overrides, servers=()):
         for kind in servers:
