@@ -1,7 +1,7 @@
 """Collects the entries of `chaosctl list` from docstrings and declarations.
 
 An entry describes one thing that chaosctl has built in, such as the fault "partition". It is the JSON object that
-`list --json` prints. The terminal output and docs/reference.md are rendered from it.
+`list --json` prints. The terminal output and docs/reference/ are rendered from it.
 """
 
 import inspect

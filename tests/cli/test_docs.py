@@ -29,7 +29,6 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import write_application_findings
 import write_findings
-import write_reference
 import write_tables
 
 ROOT = Path(__file__).parents[2]
@@ -52,7 +51,9 @@ HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 # Links and translation.
 
 
-@pytest.mark.parametrize("page", ALL_PAGES + INDEXES, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize(
+    "page", ALL_PAGES + INDEXES + sorted(DOCS.glob("reference/*.md")), ids=lambda page: str(page.relative_to(ROOT))
+)
 def test_links_resolve(page):
     for file, anchor in LINK.findall(page.read_text("utf-8")):
         target = page.parent / file if file else page
@@ -62,7 +63,7 @@ def test_links_resolve(page):
 
 @pytest.mark.parametrize("index", INDEXES, ids=lambda index: index.parent.name)
 def test_index_names_all_that_its_folder_has(index):
-    linked = {file for file, _ in LINK.findall(index.read_text("utf-8"))}
+    linked = {file.partition("/")[0] for file, _ in LINK.findall(index.read_text("utf-8"))}
     entries = [path for path in index.parent.iterdir() if path != index and path.suffix != ".png"]
     assert {path.name for path in entries if not path.name.startswith((".", "__"))} <= linked
 
@@ -270,18 +271,6 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     assert "acknowledged nothing and refused" in result.stdout
     assert "None of these was lost" in result.stdout
     assert len(result.stdout.splitlines()) <= 20
-
-
-def test_the_reference_explains_a_key_once():
-    lines = (DOCS / "reference.md").read_text("utf-8").splitlines()
-    explanations = [line for line in lines if line.startswith(("| `", "- `")) and len(line) > 80]
-    assert [line for line in explanations if explanations.count(line) > 1] == []
-
-
-def test_the_reference_is_up_to_date():
-    assert (DOCS / "reference.md").read_text("utf-8") == write_reference.reference(), (
-        "python scripts/write_reference.py"
-    )
 
 
 def test_findings_in_applications_have_valid_files_and_a_row():

@@ -29,7 +29,7 @@ from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.runner.whole_program import echo_experiment
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
-REFERENCE = (Path(__file__).parents[2] / "docs" / "reference.md").read_text(encoding="utf-8")
+REFERENCE = (Path(__file__).parents[2] / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
 FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE + REFERENCE, re.DOTALL))
 SYNC_LINE = "        await self.store.sync()\n"
 BUGGY_IDS = FILES["ids.py"]

@@ -105,7 +105,7 @@ def test_unrelated_events_with_the_same_names_are_ignored():
 
 @pytest.mark.parametrize("keys", quick_first(1, [1, 3]))
 def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
-    """This follows the words of docs/reference.md, on the raw rows."""
+    """This follows the words of docs/reference/metrics.md, on the raw rows."""
     run = simulate("cap/eventual", overrides=[f"workload.options.keys={keys}"]).finished
     began, writes, reads = {}, {}, []
     for row in run.recording.operations:
