@@ -1,14 +1,22 @@
-"""Write results/sample.html, a report to look at, and docs/report.png, its picture in the README.
+"""Draw the pictures of the README and the guide into docs/pictures/, and write results/sample.html.
 
-    python scripts/draw_report.py
+    python scripts/draw_report.py          # all pictures
+    python scripts/draw_report.py paxos    # only those whose name contains this word
 
-It needs Chromium (`make browser`).
+Each picture is a screenshot of a real HTML report, of which only some parts are left visible. The script needs Chromium
+(`make browser`).
 """
 
+import base64
 import contextlib
+import shutil
 import subprocess
+import sys
 import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run
@@ -18,15 +26,63 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 
+if TYPE_CHECKING:
+    from selenium.webdriver import Chrome
+
 ROOT = Path(__file__).resolve().parents[1]
 SAMPLE = ROOT / "results" / "sample.html"
-PICTURE = ROOT / "docs" / "report.png"
-WIDTH_PX, HEIGHT_PX = 1280, 1020
+FOLDER = ROOT / "docs" / "pictures"
+
+
+@dataclass(frozen=True)
+class View:
+    """What a picture shows of a page."""
+
+    parts: str
+    """A CSS selector of the elements that stay visible."""
+    width_px: int = 880
+    max_height_px: int = 2000
+    scale: float = 1
+    """The pixels of the picture for each pixel of the page."""
+
+
+DIAGRAM = View(".stepper figure .wide")
+THUMBNAIL = View(f".verdict h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
+"""For the gallery: the verdict, and the beginning of the sequence diagram."""
+
+SPLIT_BRAIN = "split-brain/two-three-both-serve"
+PICTURES = {
+    "split-brain": ([SPLIT_BRAIN], View(f".verdict h1, .verdict h1 + .reason, {DIAGRAM.parts}", 1000, 560, 1.5)),
+}
+"""The experiments and the view of each picture, by its name. Several experiments give the page of `compare`."""
+
+SHOW_ONLY = """
+const parts = [...document.querySelectorAll(arguments[0])];
+for (const element of document.querySelectorAll("main *")) {
+  if (parts.some(part => element.contains(part))) {
+    element.style.maxHeight = "none";  // A picture cannot scroll.
+    if (!parts.includes(element)) element.style.display = "block";  // Take the room of hidden neighbours.
+  } else if (!parts.some(part => part.contains(element))) element.style.display = "none";
+}
+document.querySelector("main").style.padding = "8px 12px";
+dispatchEvent(new Event("resize"));
+return parts.length;
+"""
+
+
+def main(word: str) -> None:
+    """Write the sample, and the pictures whose name contains `word`."""
+    SAMPLE.write_text(sample(), encoding="utf-8")
+    with open_browser() as browser:
+        for name, (experiments, view) in PICTURES.items():
+            if word in name:
+                html = comparison_of(experiments) if experiments[1:] else report_of(experiments[0])[1]
+                screenshot(browser, html, FOLDER / f"{name}.png", view)
 
 
 def sample() -> str:
     """Return the HTML report of a split brain."""
-    _, html = report_of("split-brain/two-three-both-serve")
+    _, html = report_of(SPLIT_BRAIN)
     return html
 
 
@@ -39,20 +95,46 @@ def report_of(experiment: str) -> tuple[RunResult, str]:
         return run, page.render(read_run(find_runs([plan.experiment.name], results)[0]))
 
 
-def screenshot(html: Path, picture: Path) -> None:
-    """Save the top of a page as PNG."""
-    with tempfile.TemporaryDirectory() as profile:
-        options = [
-            "--headless",
-            "--no-sandbox",  # Chromium refuses to start as root otherwise. The page is our own.
-            "--hide-scrollbars",
-            f"--user-data-dir={profile}",
-            f"--window-size={WIDTH_PX},{HEIGHT_PX}",
-            f"--screenshot={picture}",
-        ]
-        subprocess.run(["chromium", *options, html.as_uri()], check=True, capture_output=True)
+def comparison_of(experiments: list[str]) -> str:
+    """Compare built-in experiments on one seed, and return the HTML page."""
+    with tempfile.TemporaryDirectory() as folder:
+        command = [sys.executable, "-m", "chaosctl", "compare", "--seeds", "1", "--html", *experiments]
+        subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
+        return next(Path(folder).rglob("compare.html")).read_text("utf-8")
+
+
+@contextlib.contextmanager
+def open_browser() -> Iterator["Chrome"]:
+    """Start a headless Chromium for any number of screenshots."""
+    from selenium import webdriver  # noqa: PLC0415 - `report_of` works without it.
+
+    binary, driver = shutil.which("chromium"), shutil.which("chromedriver")
+    if binary is None or driver is None:
+        raise SystemExit("The pictures need Chromium and its driver. On Debian, run `make browser` as root.")
+    options = webdriver.ChromeOptions()
+    options.binary_location = binary
+    options.add_argument("--no-sandbox")  # Chromium refuses to start as root otherwise. The pages are our own.
+    for argument in ("--headless=new", "--disable-dev-shm-usage", "--hide-scrollbars", "--disable-lcd-text"):
+        options.add_argument(argument)
+    with webdriver.Chrome(options=options, service=webdriver.ChromeService(driver)) as browser:
+        yield browser
+
+
+def screenshot(browser: "Chrome", html: str, picture: Path, view: View = THUMBNAIL) -> None:
+    """Save a view of a report as PNG."""
+    screen = {"width": view.width_px, "height": 2000, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder) / "report.html"
+        file.write_text(html, "utf-8")
+        browser.get(file.as_uri())
+    if not browser.execute_script(SHOW_ONLY, view.parts):
+        raise SystemExit(f"{picture.name}: the report has nothing that matches `{view.parts}`.")
+    height_px = min(view.max_height_px, browser.execute_script("return document.querySelector('main').offsetHeight"))
+    clip = {"x": 0, "y": 0, "width": view.width_px, "height": height_px, "scale": view.scale}
+    picture.parent.mkdir(parents=True, exist_ok=True)
+    picture.write_bytes(base64.b64decode(browser.execute_cdp_cmd("Page.captureScreenshot", {"clip": clip})["data"]))
 
 
 if __name__ == "__main__":
-    SAMPLE.write_text(sample(), encoding="utf-8")
-    screenshot(SAMPLE, PICTURE)
+    main(sys.argv[1] if sys.argv[1:] else "")

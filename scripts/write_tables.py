@@ -1,15 +1,17 @@
 """Update the tables and command outputs in the documentation by running the commands that the pages show.
 
-    python scripts/write_tables.py             # everything: a few minutes
-    python scripts/write_tables.py elections   # only commands that contain this word
+    python scripts/write_tables.py              # everything: a few minutes
+    python scripts/write_tables.py --outputs    # leave out the tables, which need many runs each
+    python scripts/write_tables.py takeover     # only where the command or the page's path contains this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
 An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
-part up to the next command. Tests fail if a page is out of date, or if a sentence of results.md no longer follows from
+part up to the next command. Tests fail if a page is out of date, or if a sentence of the guide no longer follows from
 its table (tests/cli/test_results.py).
 """
 
+import argparse
 import json
 import re
 import subprocess
@@ -25,7 +27,7 @@ from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.reports.formatting import format_metric
 
 ROOT = Path(__file__).parents[1]
-PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
+PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 COLUMNS = "100"
 
 TABLE = re.compile(
@@ -121,10 +123,11 @@ def _cell(value: dict[str, Any] | None, unit: str) -> str:
     return f">= {text}" if value["at_least"] else text
 
 
-def write(page: Path, word: str) -> None:
-    """Regenerate the blocks whose command contains `word`, and save the page after each."""
+def write(page: Path, word: str, *, only_outputs: bool) -> None:
+    """Regenerate the blocks whose command or page has `word` in its name, and save the page after each."""
     for entry in shown(page):
-        if word in entry.command:
+        is_selected = word in entry.command or word in str(page.relative_to(ROOT))
+        if is_selected and not (only_outputs and entry.rows):
             print(entry.command, file=sys.stderr, flush=True)
             replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")
@@ -142,5 +145,9 @@ def _replacement(entry: Shown, lines: Sequence[str]) -> Callable[[re.Match[str]]
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("word", nargs="?", default="")
+    parser.add_argument("--outputs", action="store_true")
+    options = parser.parse_args()
     for page in PAGES:
-        write(page, sys.argv[1] if sys.argv[1:] else "")
+        write(page, options.word, only_outputs=options.outputs)
