@@ -220,7 +220,7 @@ def _metric_entry(name: str) -> MetricEntry:
     return MetricEntry(
         name=name,
         text=inspect.getdoc(metric) or "",
-        unit=metric.unit,
+        unit="per second" if metric.unit == "1/s" else metric.unit,
         better=metric.better,
         dimensions=list(metric.dimensions),
     )

@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection
 
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX
+from chaosctl.support.text import with_unit
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
@@ -54,7 +55,7 @@ def format_metric(value: float | None, unit: str) -> str:
         percent = _percent_rounded_down(value, decimals=2)
         return f"{percent:g} %"
     digits = format_number(value)
-    return f"{digits} {unit}" if unit in PRINTED_UNITS else digits
+    return with_unit(digits, unit) if unit in PRINTED_UNITS else digits
 
 
 def format_compared(value: float | None, unit: str) -> str:
@@ -71,7 +72,7 @@ def format_rounded(value: float, unit: str) -> str:
         return f"{percent:.0f} %" if percent in {0, 100} else f"{percent:.1f} %"
     if unit == "s" and 0 < value < 0.1:
         return f"{_three_digits(value * 1000)} ms"
-    return f"{_three_digits(value)} {unit}" if unit in PRINTED_UNITS else _three_digits(value)
+    return with_unit(_three_digits(value), unit) if unit in PRINTED_UNITS else _three_digits(value)
 
 
 def format_bounds(minimum: float | None, maximum: float | None, unit: str) -> str:

@@ -47,6 +47,11 @@ def plural(count: float, noun: str) -> str:
     return noun if count == 1 else f"{noun}s"
 
 
+def with_unit(number: str, unit: str) -> str:
+    """Return "5 ms", or "80/s" for the unit that JSON files call "1/s"."""
+    return number + unit[1:] if unit.startswith("1/") else f"{number} {unit}".strip()
+
+
 def can_encode(text: str, encoding: str) -> bool:
     """Return whether a stream with this encoding can show the text. An unknown encoding cannot."""
     try:

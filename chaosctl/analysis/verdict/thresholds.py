@@ -26,7 +26,7 @@ from chaosctl.analysis.verdict.margins import idle_range, slice_of
 from chaosctl.analysis.verdict.missed_thresholds import explain_missed
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import SIDES, Threshold
-from chaosctl.support.text import plural
+from chaosctl.support.text import plural, with_unit
 
 
 def judge_thresholds(
@@ -182,4 +182,4 @@ def _amount(value: float, unit: str) -> str:
     """Return "81.81 %" or "0.1235 s". A share is rounded down, so that 99.999 % never appears as 100 %."""
     if unit == "share":
         return f"{round(value * 10_000, 6) // 1 / 100:g} %"
-    return f"{value:{'.4g' if abs(value) < 1000 else '.0f'}} {unit}".strip()
+    return with_unit(format(value, ".4g" if abs(value) < 1000 else ".0f"), unit)

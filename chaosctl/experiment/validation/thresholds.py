@@ -203,7 +203,8 @@ def _in_unit(bound: object, metric: str, unit: str) -> object:
     if not isinstance(bound, str):
         return bound
     if unit not in UNITS_PER_SECOND:
-        raise ValueError(f"{metric} is a number of {unit}. Write a number, not {short_toml_text(bound)}.")
+        kind = "a rate per second" if unit == "1/s" else f"a number of {unit}"
+        raise ValueError(f"{metric} is {kind}. Write a number, not {short_toml_text(bound)}.")
     return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)  # Removes floating-point noise.
 
 

@@ -31,7 +31,7 @@ COLUMN_GAP = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_TABLE_WIDTH = 50  # In a narrower table, even short words are broken.
 
-SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms|1/s)\b|%)")
+SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms)\b|%)")
 
 
 # Parts of the opening.
