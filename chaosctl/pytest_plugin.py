@@ -39,17 +39,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "ExperimentFile | None":
-    """Collect TOML files that have a `[system]` table, or take it from the file in `application`."""
+    """Collect the TOML files that `chaosctl run FOLDER` would take for experiments."""
     if file_path.suffix != ".toml" or not parent.config.getoption("--chaos"):
         return None
-    import tomli
+    from chaosctl.experiment.folders import may_be_experiment
 
-    try:
-        data = tomli.loads(file_path.read_text(encoding="utf-8"))
-        may_be_experiment = "system" in data or isinstance(data.get("application"), str)
-    except (tomli.TOMLDecodeError, UnicodeDecodeError):
-        may_be_experiment = True  # Collect the file, so that its syntax error is reported.
-    return ExperimentFile.from_parent(parent, path=file_path) if may_be_experiment else None
+    return ExperimentFile.from_parent(parent, path=file_path) if may_be_experiment(file_path) else None
 
 
 class NotAsExpected(Exception):

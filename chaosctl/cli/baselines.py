@@ -12,6 +12,8 @@ import typer
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
+from chaosctl.cli.output import print_notice
+from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.planning import load_plan
@@ -39,7 +41,7 @@ class SavedBaseline:
 
 def save_baselines(names: Sequence[str]) -> None:
     """Simulate each experiment and save its baseline beside its file. All files are validated first."""
-    files = [find_experiment(name) for name in names]
+    files = [find_experiment(name) for name in expand_folders(names, print_notice)]
     # Planning proves that a file can be simulated. Its seed is irrelevant, because a baseline has seeds of its own.
     plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):

@@ -12,16 +12,24 @@ import typer
 
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.origin import Origin, write_origin
-from chaosctl.analysis.history.files.search_documents import CompareDocument
+from chaosctl.analysis.history.files.search_documents import CompareDocument, label_text
 from chaosctl.analysis.metrics import METRICS
-from chaosctl.cli.options import Dask, Experiments, Overrides, Results
-from chaosctl.cli.output import file_for_github, in_github, print_json, report_to_github, stdout_symbols, write_page
+from chaosctl.cli.options import AsCsv, Dask, Experiments, Overrides, Results
+from chaosctl.cli.output import (
+    file_for_github,
+    in_github,
+    print_json,
+    print_notice,
+    report_to_github,
+    stdout_symbols,
+    write_page,
+)
 from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
-from chaosctl.reports.ci import github
+from chaosctl.reports.ci import github, tidy_csv
 from chaosctl.reports.searches import compare_answer, compare_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
@@ -80,6 +88,7 @@ def compare(
     details: Annotated[bool, typer.Option("--all", help="Also show changes and every check.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
+    as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write compare.html.")] = False,
 ) -> None:
     """Run variants side by side with the same seeds.
@@ -90,8 +99,8 @@ def compare(
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
-    if as_json and as_markdown:
-        raise BadInput("choose --json or --markdown, not both.")
+    if as_json + as_markdown + as_csv > 1:
+        raise BadInput("choose one of --json, --markdown and --csv.")
     metrics = metrics or []
     resolve_all(_require_known_metric, metrics)
     has_other_columns = len(experiments) > 1 or broken or vary
@@ -120,6 +129,8 @@ def compare(
 
     if as_json:
         print_json(document)
+    elif as_csv:
+        _print_csv(comparison, document)
     elif as_markdown:
         typer.echo(compare_text.render_markdown(document, details=details))
     else:
@@ -131,6 +142,16 @@ def compare(
     if in_github():
         _report_to_github(document, find_experiment(experiments[0]))
     raise typer.Exit(document["exit_code"])
+
+
+def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
+    """Print the table, and on stderr what explains the exit code."""
+    runs: list[tidy_csv.MeasuredRun] = []
+    for column in comparison.columns:
+        runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
+    typer.echo(tidy_csv.render(runs), nl=False)
+    for line in (compare_text.headline(document, stdout_symbols()), *compare_text.column_notes(document)):
+        print_notice(str(line))
 
 
 def _judge_new_versions(document: CompareDocument) -> None:

@@ -42,6 +42,8 @@ WithBaseline = Annotated[
     bool, typer.Option("--baseline", help="Compare with the saved baseline. Exit with 1 if worse.")
 ]
 
+AsCsv = Annotated[bool, typer.Option("--csv", help="Print CSV, with one row for each value of each run.")]
+
 Dask = Annotated[str | None, typer.Option(metavar="ADDRESS", help="Run on the Dask cluster with this scheduler.")]
 
 Workers = Annotated[

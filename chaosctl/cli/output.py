@@ -36,6 +36,11 @@ def print_json(document: Mapping[str, object]) -> None:
     typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
 
 
+def print_notice(text: str) -> None:
+    """Print a line on stderr, so that it does not spoil JSON or CSV."""
+    typer.echo(text, err=True)
+
+
 def print_document(document: Document, render: Callable[[Document, Symbols, int], str], *, as_json: bool) -> None:
     """Print the result of a search: as JSON, or as the text that `render` makes for the width of the terminal."""
     if as_json:

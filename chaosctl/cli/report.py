@@ -1,4 +1,4 @@
-"""`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, HTML or JUnit XML.
+"""`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, CSV, HTML or JUnit XML.
 
 It can also print a transcript of all messages, show two runs side by side, or save a *baseline*: results with which
 later runs are compared. Other commands call `print_run` to show the run that they have just recorded.
@@ -24,7 +24,7 @@ from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each
 from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
-from chaosctl.cli.options import RecordedResults, parse_seconds
+from chaosctl.cli.options import AsCsv, RecordedResults, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
 from chaosctl.reports.search_result import SearchResult, read_search_result
@@ -39,6 +39,7 @@ def report(
     *,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
+    as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Write report.html, and index.html for all results.")] = False,
     as_junit: Annotated[bool, typer.Option("--junit", help="Write junit.xml to the run folder, for CI.")] = False,
     as_transcript: Annotated[
@@ -59,20 +60,24 @@ def report(
     """Show a run: what happened, metrics and evidence.
 
     RUNS are run folders, or experiment names for their newest run. Default: the newest run. Two runs are shown side by
-    side. By default, --html and --junit cover all runs of the last command. --html also writes index.html, with the
-    newest verdict of each experiment and search in the results folder. Unless you name a run folder, reports also
+    side. By default, --csv, --html and --junit cover all runs of the last command. --html also writes index.html, with
+    the newest verdict of each experiment and search in the results folder. Unless you name a run folder, reports also
     point out unexpected results of the last command, and of other files or options with the same experiment name.
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
     as_files = as_html or as_junit
-    if [as_json, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
-        raise BadInput("choose one of --json, --markdown, --transcript, --save-baseline, or files (--html, --junit).")
+    if [as_json, as_csv, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
+        raise BadInput(
+            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit)."
+        )
 
     if save_baseline:
         _save_baselines(runs or [])
     elif as_files:
         _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
+    elif as_csv:
+        _print_csv(runs or [], results)
     elif as_transcript:
         _print_transcripts(find_runs(runs or [], results), start, end)
     else:
@@ -169,6 +174,18 @@ def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, q
         print_json({"baseline": msgspec.to_builtins(comparison)})
     else:
         typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
+
+
+def _print_csv(names: list[str], results: Path) -> None:
+    """Print the metrics of these runs, or else of the last command, including the experiments that it could not run."""
+    from chaosctl.reports.ci import tidy_csv  # noqa: PLC0415 - slow to import.
+
+    command = None if names else read_last_command(results)
+    folders = command.folders(results) if command else find_runs(names, results)
+    runs = [tidy_csv.recorded_run(folder) for folder in _hidden_failures(names, folders, results) + folders]
+    if command:
+        runs += [tidy_csv.MeasuredRun(name) for name in command.errors]
+    typer.echo(tidy_csv.render(runs), nl=False)
 
 
 def _print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:

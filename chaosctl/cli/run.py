@@ -17,10 +17,11 @@ from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
-from chaosctl.cli.output import file_for_github, in_github, report_to_github, stdout_symbols
+from chaosctl.cli.output import file_for_github, in_github, print_notice, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_comparison, print_run
 from chaosctl.cli.running import run_one, runs_on_cluster
+from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
@@ -57,13 +58,15 @@ def run(
 ) -> None:
     """Run experiments. The exit code reports the verdict.
 
-    EXPERIMENTS are files or names of built-in experiments.
+    EXPERIMENTS are files, folders, or names of built-in experiments. A folder stands for all experiments in it and in
+    its subfolders.
 
     Example: chaosctl run raft-election/leader-crash
     """
-    has_summary = len(experiments) > 1 and not (as_json or quiet)
-    printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
     with recorded_command(results, " ".join(experiments)) as command, ExitStack() as stack:
+        experiments = expand_folders(experiments, print_notice)
+        has_summary = len(experiments) > 1 and not (as_json or quiet)
+        printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
         if dask:
             if simulate or slowdown or verbose:
                 raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")

@@ -5,6 +5,8 @@ compares each experiment with its saved results. With --check-determinism, there
 instead, and the two runs must be the same.
 """
 
+import sys
+from contextlib import nullcontext, redirect_stdout
 from pathlib import Path
 from typing import Annotated
 
@@ -14,22 +16,31 @@ from chaosctl.analysis.history.files.folder import BASELINE_FILE, safe_join, wri
 from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
-from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
-from chaosctl.cli.output import file_for_github, in_github, print_document, report_to_github, save_search, write_page
+from chaosctl.cli.options import AsCsv, Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
+from chaosctl.cli.output import (
+    file_for_github,
+    in_github,
+    print_document,
+    print_notice,
+    report_to_github,
+    save_search,
+    write_page,
+)
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_comparison
+from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
-from chaosctl.reports.ci import github, markdown
+from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.searches import sweep_text
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool
 from chaosctl.search.pool.local import JobRunner
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
-from chaosctl.search.sweep import SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
+from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
-from chaosctl.support.errors import ExitCode
+from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.machine import core_count
 
 DEFAULT_SIMULATED_SEEDS = 100
@@ -57,6 +68,7 @@ def sweep(
     baseline: WithBaseline = False,
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per experiment.")] = False,
+    as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write sweep.html.")] = False,
 ) -> None:
     """Run many seeds. Show failures and the spread of each metric.
@@ -69,6 +81,9 @@ def sweep(
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
+    if as_csv and (as_json or baseline or check_determinism):
+        raise BadInput("--csv: cannot be combined with --json, --baseline or --check-determinism.")
+    experiments = expand_folders(experiments, print_notice)
     must_simulate = check_determinism or dask is not None or baseline  # These rely on reproducible runs.
     plans = load_plans(
         experiments, seed=first_seed, overrides=overrides or [], simulate=True if must_simulate else None
@@ -83,6 +98,7 @@ def sweep(
             _report_unmet_baseline(comparison, as_json=as_json)
     codes = [comparison.exit_code for comparison in comparisons]
 
+    csv_runs: list[tidy_csv.MeasuredRun] = []
     for name, plan in zip(experiments, plans, strict=True):
         is_simulated = plan.subject.default_runtime == "simulation"
         seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
@@ -95,12 +111,19 @@ def sweep(
         else:
             pool = simulation_pool(run_seed, dask, worker_count) if is_simulated else ProcessRunner(results)
             origin = _origin(name, overrides or [], options, baseline=baseline)
-            code = _sweep_experiment(plan.experiment, origin, options, results, pool, as_json=as_json, as_html=as_html)
+            with redirect_stdout(sys.stderr) if as_csv else nullcontext():  # The summary explains the exit code.
+                result = _sweep_experiment(
+                    plan.experiment, origin, options, results, pool, as_json=as_json, as_html=as_html
+                )
+            code = result.exit_code
+            csv_runs += tidy_csv.runs_of_sweep(result, origin.as_stored(results).text) if as_csv else ()
             _save_comparisons([each for each in comparisons if each.file == name], results)
         codes.append(code)
         if code is ExitCode.INTERRUPTED:
-            raise typer.Exit(ExitCode.worst(codes))
+            break
 
+    if as_csv:
+        typer.echo(tidy_csv.render(csv_runs), nl=False)
     for comparison in comparisons:
         if as_json or comparison.verdict == "pass":  # The text of the others is already printed.
             print_comparison(comparison, as_json=as_json)
@@ -144,7 +167,7 @@ def _sweep_experiment(
     *,
     as_json: bool,
     as_html: bool,
-) -> ExitCode:
+) -> Sweep:
     """Sweep one experiment, record its failed runs, and print the summary."""
     with searching() as line:
         result = run_sweep(experiment, options, pool, results, lambda state: line.show(state.progress))
@@ -161,7 +184,7 @@ def _sweep_experiment(
             folders = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in folders.items()}
         write_page(folder / "sweep.html", sweep_page(document, runs))
-    return result.exit_code
+    return result
 
 
 def _check_determinism(experiment: Experiment, options: SweepOptions, workers: int, *, as_json: bool) -> ExitCode:

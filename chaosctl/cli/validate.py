@@ -8,8 +8,9 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.options import Experiments, Overrides
-from chaosctl.cli.output import print_json
+from chaosctl.cli.output import print_json, print_notice
 from chaosctl.experiment.drawing import draw_schedule, glyphs_for
+from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -33,12 +34,19 @@ def validate(
 ) -> None:
     """Check experiment files and show when each fault happens.
 
-    EXPERIMENTS are files or names of built-in experiments. Nothing is run.
+    EXPERIMENTS are files, folders, or names of built-in experiments. Nothing is run.
 
     Example: chaosctl validate my-split.toml --set duration=30s
     """
     code = ExitCode.PASSED
+    names = []
     for name in experiments:
+        try:
+            names += expand_folders([name], print_notice)
+        except BadInput as error:
+            code = error.exit_code
+            _print_errors(name, error, as_json=as_json)
+    for name in names:
         try:
             file = find_experiment(name)
             scenario = [ANY_SCENARIO] if is_compose_file(file) else []

@@ -19,7 +19,7 @@ from typing import Self
 
 import msgspec
 
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue, MetricKey, RunMetrics
+from chaosctl.analysis.history.files.measurements import MeasuredValue, MetricKey, RunMetrics
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.node.messages import RUNNER
@@ -69,6 +69,10 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """Values by metric and phase, with keys such as "availability/faults"."""
     lower_bounds: tuple[str, ...] = ()
     """The keys of `metrics` whose true value may be higher, such as the length of an outage that never ended."""
+    is_disturbed: bool = False
+    """Whether a busy machine changed the metrics."""
+    is_complete: bool = True
+    """False if the metrics cover only the beginning of the run."""
     faults: dict[str, int] = {}
     """By kind, the number of occurrences that had an effect."""
     leader_changes: int = 0
@@ -94,6 +98,8 @@ class SeedResult(msgspec.Struct, kw_only=True):
             violated=verdict.violated,
             metrics={key: float(value.value) for key, value in values.items() if value.value is not None},
             lower_bounds=tuple(key for key, value in values.items() if value.is_lower_bound),
+            is_disturbed=bool(verdict.disturbance),
+            is_complete=run.recording.complete,
             folder=str(run.folder or ""),
         )
 
@@ -160,10 +166,7 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
     for metric, measured in metrics.items():
         for value in measured.values:
             if value.value is not None and not value.node:
-                # A slice narrows a value to one side of a partition, one region, one operation (`f`), or one type.
-                region = value.region and REGION_PREFIX + value.region
-                slices = tuple(part for part in (value.side, region, value.f, value.type) if part)
-                yield intern(str(MetricKey(metric, value.phase, slices))), value  # Every seed repeats these keys.
+                yield intern(str(MetricKey.of(metric, value))), value  # Every seed repeats these keys.
 
 
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:

@@ -28,8 +28,7 @@ NOT_RUN = {
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
-    "pip install ./chaosctl-*.whl": INSTALLS,
-    "pip wheel --no-deps .": INSTALLS,
+    "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
     "pip install mfusepy": INSTALLS,
     "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
     'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
@@ -179,5 +178,5 @@ def _is_application(word: str) -> bool:
 
 def _experiment_contains(word: str, *parts: str) -> bool:
     """Return whether a word of a command names an experiment whose text has any of these parts."""
-    text = "" if word.startswith("-") else find_experiment(word).read_text(encoding="utf-8")
+    text = "" if word.startswith("-") or Path(word).is_dir() else find_experiment(word).read_text(encoding="utf-8")
     return any(part in text for part in parts)

@@ -6,7 +6,6 @@ every command as written. CI shortens the slow ones.
 """
 
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -159,6 +158,8 @@ def checkout(tmp_path):
     """
     for name in ("experiments", "examples", "docs"):
         shutil.copytree(ROOT / name, tmp_path / name)
+    (tmp_path / "chaos").mkdir()  # The reader's own experiments, as ci.md assumes them.
+    shutil.copy(library.find_experiment("single/crash"), tmp_path / "chaos/split.toml")
     assert CliRunner().invoke(app, ["run", "--simulate", "single/crash"]).exit_code == 0
     return tmp_path
 
@@ -224,20 +225,11 @@ def test_github_workflow_is_valid():
         assert job["runs-on"] == "ubuntu-latest"
         assert all(("uses" in step) != ("run" in step) for step in job["steps"])
         assert all(set(step) <= {"uses", "with", "run", "if", "name"} for step in job["steps"])
-        assert all(re.fullmatch(r"actions/[\w-]+@v\d+", step["uses"]) for step in job["steps"] if "uses" in step)
-
-
-@pytest.mark.thorough
-def test_gitlab_job_finds_its_junit_file(checkout):
-    _, pipeline = yaml_blocks(DOCS / "ci.md")
-    for job in pipeline.values():
-        assert set(job) == {"image", "script", "after_script", "artifacts"}
-        for command in [*job["script"], *job["after_script"]]:
-            if command not in NOT_RUN:
-                is_run = command.startswith("chaosctl run")  # Any run will do: a quick one.
-                words = ["run", "--simulate", "paxos/no-fault"] if is_run else shlex.split(command)[1:]
-                assert CliRunner().invoke(app, words).exit_code == 0
-        assert list(checkout.glob(job["artifacts"]["reports"]["junit"]))
+        assert all(
+            re.fullmatch(r"actions/[\w-]+@v\d+|OWNER/chaosctl@main", step["uses"])
+            for step in job["steps"]
+            if "uses" in step
+        )
 
 
 @pytest.mark.scaled

@@ -60,8 +60,6 @@ class ColumnResult(SeedResult, kw_only=True):
     """The checks and thresholds that passed or failed, and so were not unknown."""
     windows: tuple[Window, ...] = ()
     """The availability over time."""
-    is_disturbed: bool = False
-    """Whether a busy machine changed the metrics."""
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:
@@ -70,7 +68,6 @@ class ColumnResult(SeedResult, kw_only=True):
         thresholds = [threshold.metric for threshold in run.verdict.thresholds if threshold.result != "unknown"]
         result.checked = (*checks, *thresholds)
         result.windows = tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS))
-        result.is_disturbed = bool(run.verdict.disturbance)
         return result
 
 

@@ -307,7 +307,7 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
         (["--metric", "availabilty"], 'Did you mean "availability"?'),
         (["--broken", "own-valu"], 'Did you mean "own-value"?'),
         (["--vary", "workload.clents=1,2"], 'Did you mean "clients"?'),
-        (["--json", "--markdown"], "not both"),
+        (["--json", "--markdown"], "choose one of"),
     ],
 )
 def test_bad_input_is_refused_before_running(options, message, arguments, tmp_path):

@@ -137,7 +137,13 @@ class MetricKey(NamedTuple):
     metric: str
     phase: str
     slices: tuple[str, ...] = ()
-    """Whichever of side, region, operation and type apply, in that order."""
+    """Whichever of side, region, operation, type and node apply, in that order."""
+
+    @classmethod
+    def of(cls, metric: str, value: MeasuredValue) -> Self:
+        region = value.region and REGION_PREFIX + value.region
+        node = value.node and f"node {value.node}"
+        return cls(metric, value.phase, tuple(filter(None, (value.side, region, value.f, value.type, node))))
 
     @classmethod
     def parse(cls, text: str) -> Self:

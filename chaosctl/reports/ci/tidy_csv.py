@@ -1,0 +1,115 @@
+"""Renders the metrics of runs as CSV with one value in each row (H. Wickham, "Tidy Data", 2014).
+
+    experiment,variant,seed,verdict,caveat,run,metric,phase,slice,value,unit,is_lower_bound
+    split,split.toml,1,pass,,,availability,faults,minority,0.0,share,False
+
+`report`, `sweep` and `compare` share these columns, which docs/ci.md explains. Every run has a row for every value that
+any of the runs has. A run without that value thus shows as an empty cell, and does not vanish from a count.
+"""
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.origin import read_origin
+from chaosctl.analysis.history.files.search_documents import LabelPart
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.metrics import load
+from chaosctl.reports.search_result import search_result_file
+from chaosctl.support.text import escape_controls
+
+if TYPE_CHECKING:
+    from chaosctl.search.sweep import Sweep
+
+RUN_COLUMNS = ("experiment", "variant", "seed", "verdict", "caveat", "run")
+VALUE_COLUMNS = ("metric", "phase", "slice", "value", "unit", "is_lower_bound")
+
+FORMULA = re.compile(r"(?!-[\d.]+$)\s*[=+@-]")
+"""Text that a spreadsheet would evaluate. A negative number is harmless."""
+
+
+class Measurement(NamedTuple):
+    """One value of one run. It is None if the run had no sample."""
+
+    value: float | None
+    unit: str
+    is_lower_bound: bool = False
+
+
+@dataclass
+class MeasuredRun:
+    """What the table says about one run. The defaults describe an experiment that could not run."""
+
+    experiment: str
+    variant: str = ""
+    seed: int | None = None
+    verdict: str = "broken"
+    caveat: str = ""
+    run: str = ""
+    label: Sequence[LabelPart] = ()
+    values: dict[MetricKey, Measurement] = field(default_factory=dict)
+
+
+def render(runs: Sequence[MeasuredRun]) -> str:
+    """Return the table, with one more column for each key of `--vary`."""
+    varied = dict.fromkeys(f"vary_{part['key']}" for run in runs for part in run.label if part["key"])
+    units = {key: measurement.unit for run in runs for key, measurement in run.values.items()}
+    text = io.StringIO()
+    writer = csv.DictWriter(text, [*RUN_COLUMNS, *varied, *VALUE_COLUMNS], lineterminator="\n")
+    writer.writeheader()
+    for run in runs:
+        about_run = {column: getattr(run, column) for column in RUN_COLUMNS}
+        about_run = _as_safe(about_run | {f"vary_{part['key']}": part["value"] for part in run.label if part["key"]})
+        if not units:
+            writer.writerow(about_run | {"is_lower_bound": False})
+        for key, unit in units.items():
+            measurement = run.values.get(key, Measurement(None, unit))
+            place = {"metric": key.metric, "phase": key.phase, "slice": "/".join(key.slices) or "all"}
+            writer.writerow(about_run | _as_safe(place | measurement._asdict()))
+    return text.getvalue()
+
+
+def recorded_run(folder: Path) -> MeasuredRun:
+    """Return the run in a folder. Raises BadInput if it is damaged."""
+    run, origin = read_run(folder), read_origin(folder)
+    info = run.recording.info
+    measured = MeasuredRun(info.experiment, origin.text if origin else "", run.metadata.get("seed"), run=str(folder))
+    if run.verdict is not None:
+        measured.verdict = run.verdict.verdict
+        measured.caveat = "busy-machine" if run.verdict.disturbance else ""
+    if not run.recording.complete:
+        measured.caveat = "incomplete"
+    # A counterexample has made-up times, and the run of a search is only one of its instances.
+    if run.metrics and not (info.is_counterexample or search_result_file(folder)):
+        for name, metric in run.metrics.items():
+            for value in metric.values:
+                measured.values[MetricKey.of(name, value)] = Measurement(value.value, metric.unit, value.is_lower_bound)
+    return measured
+
+
+def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ()) -> Iterator[MeasuredRun]:
+    """Yield each seed that has ended, including those that crashed their worker."""
+    name = sweep.experiment.name
+    sweep.experiment.code.activate()  # The user's files define the units of the user's own metrics.
+    keys = {text: MetricKey.parse(text) for text in {text for result in sweep.results for text in result.metrics}}
+    units = {text: load(key.metric).unit for text, key in keys.items()}
+    for result in sorted(sweep.results, key=lambda result: result.seed):
+        values = {
+            keys[text]: Measurement(value, units[text], text in result.lower_bounds)
+            for text, value in result.metrics.items()
+        }
+        caveat = "incomplete" if not result.is_complete else "busy-machine" if result.is_disturbed else ""
+        yield MeasuredRun(name, variant, result.seed, result.verdict, caveat, result.folder, label, values)
+    for seed in sorted(sweep.job_failures):
+        yield MeasuredRun(name, variant, seed, label=label)
+
+
+def _as_safe(cells: Mapping[str, object]) -> dict[str, object]:
+    """Return cells whose text can control neither a terminal nor a spreadsheet, because results are untrusted."""
+    texts = {column: escape_controls(cell) for column, cell in cells.items() if isinstance(cell, str)}
+    return {**cells, **{column: f"'{text}" if FORMULA.match(text) else text for column, text in texts.items()}}

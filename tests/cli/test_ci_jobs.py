@@ -1,0 +1,124 @@
+"""The CI jobs of the README and docs/ci.md work in a project that is not ours.
+
+`run_action` stands in for GitHub. It runs the scripts of action.yml, and imitates the two actions that it uses.
+"""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from tests.cli.doc_commands import yaml_blocks
+from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+
+ROOT = Path(__file__).parents[2]
+ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
+PAGE = ROOT / "docs/ci.md"
+
+OFFLINE_PIP = {"PIP_NO_INDEX": "1", "PIP_NO_DEPS": "1", "PIP_IGNORE_INSTALLED": "1", "PIP_NO_BUILD_ISOLATION": "0"}
+"""The new environment borrows our dependencies. pip reads the last variable inverted."""
+
+
+def inputs_on(page):
+    """Return what the job on a page passes to our action."""
+
+    def find(node):
+        if isinstance(node, dict) and node.get("uses") == "OWNER/chaosctl@main":
+            yield node["with"]
+        elif isinstance(node, dict | list):
+            for child in node.values() if isinstance(node, dict) else node:
+                yield from find(child)
+
+    [inputs] = find(yaml_blocks(page))
+    assert {"experiments"} <= inputs.keys() <= ACTION["inputs"].keys()
+    return inputs
+
+
+def run_action(inputs, project, temporary):
+    """Return the finished process of each script, and the folder that would be uploaded."""
+    context = {f"inputs.{name}": inputs.get(name, about.get("default")) for name, about in ACTION["inputs"].items()}
+    environment = OFFLINE_PIP | {
+        "PATH": os.defpath,
+        "PYTHONPATH": str(Path(yaml.__file__).parents[1]),
+        "RUNNER_TEMP": temporary,
+        "GITHUB_ACTIONS": "true",
+        "GITHUB_ACTION_PATH": ROOT,
+        "GITHUB_WORKSPACE": project,
+        "GITHUB_OUTPUT": temporary / "output",
+        "GITHUB_STEP_SUMMARY": temporary / "summary",
+    }
+
+    def fill(text):
+        return re.sub(r"\$\{\{ (\S+) }}", lambda match: context[match[1]], text)
+
+    scripts, uploaded = [], None
+    for step in ACTION["runs"]["steps"]:
+        conditions = step.get("if", "").split(" && ")
+        if "always()" not in conditions and any(script.returncode for script in scripts):
+            continue
+        if not all(context.get(name) for name in set(conditions) - {"always()", ""}):
+            continue
+        if "run" in step:
+            (temporary / "output").write_text("")
+            variables = environment | {name: fill(value) for name, value in step["env"].items()}
+            shell = [step["shell"], "-eo", "pipefail", "-c", step["run"]]
+            scripts.append(subprocess.run(shell, cwd=project, env=variables, capture_output=True, check=False))
+            for name, value in re.findall(r"(\w+)=(.*)", (temporary / "output").read_text()):
+                context[f"steps.{step['id']}.outputs.{name}"] = value
+        elif step["uses"].startswith("actions/setup-python@"):
+            context[f"steps.{step['id']}.outputs.python-path"] = sys.executable
+        else:
+            assert step["uses"].startswith("actions/upload-artifact@")
+            uploaded = Path(fill(step["with"]["path"]).splitlines()[0])
+    return scripts, uploaded
+
+
+def write_experiments(folder):
+    folder.mkdir(parents=True)
+    (folder / "good.toml").write_text(PASSING_EXPERIMENT)
+    (folder / "bad.toml").write_text(FAILING_EXPERIMENT)
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_the_job_of_the_readme_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
+    inputs = inputs_on(PAGE) | {"options": "--simulate\n--set description=$(>injected)"}
+    project = tmp_path / "their project"
+    write_experiments(project / inputs["experiments"])
+
+    scripts, uploaded = run_action(inputs, project, tmp_path)
+
+    assert [script.returncode for script in scripts] == [0, 1, 0], [script.stderr for script in scripts]
+    assert f"::error file={Path(inputs['experiments'], 'bad.toml')},line=7" in scripts[1].stderr.decode()
+    assert "latency-p50" in (tmp_path / "summary").read_text()
+    assert [is_red(file) for file in sorted(uploaded.glob("*/2*/junit.xml"))] == [True, False]
+    for name in ("good", "bad"):
+        [page] = uploaded.glob(f"{name}/2*/report.html")
+        assert str(page.relative_to(uploaded)) in (uploaded / "index.html").read_text()
+        assert f"\n{name}," in (uploaded / "metrics.csv").read_text()
+    assert {path.name for path in project.rglob("*") if path.is_file()} == {"good.toml", "bad.toml"}
+
+
+def test_no_input_becomes_part_of_a_script():
+    assert [step for step in ACTION["runs"]["steps"] if "${{" in step.get("run", "")] == []
+
+
+def test_the_page_has_a_valid_job_and_every_input():
+    inputs_on(PAGE)
+    assert [name for name in ACTION["inputs"] if f"\n| `{name}` |" not in PAGE.read_text("utf-8")] == []
+
+
+def test_gitlab_job_finds_its_junit_files():
+    write_experiments(Path("chaos"))
+    job = yaml_blocks(PAGE)[1]["chaos"]
+    _install, run, report = (shlex.split(line)[1:] for line in job["script"] + job["after_script"])
+    assert CliRunner().invoke(app, [*run, "--simulate"]).exit_code == 1
+    assert CliRunner().invoke(app, report).exit_code == 0
+    assert [is_red(file) for file in sorted(Path().glob(job["artifacts"]["reports"]["junit"]))] == [True, False]

@@ -1,0 +1,53 @@
+"""A folder stands for all experiments in it, and none is left out in silence."""
+
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.support.errors import BadInput
+from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+
+
+def chaosctl(words):
+    return CliRunner().invoke(app, words.split())
+
+
+def write(files):
+    for name, text in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
+
+
+def test_an_untidy_folder_runs_each_experiment_once_and_names_the_rest():
+    write({"good.toml": PASSING_EXPERIMENT, "deep/results/bad.toml": FAILING_EXPERIMENT})
+    write({"pyproject.toml": "[build-system]\n[project]", ".tox/a.toml": "", "env/pyvenv.cfg": "", "env/a.toml": ""})
+    Path("deep/loop").symlink_to("..")
+    assert chaosctl("run --simulate -q . --results old").exit_code == 1
+
+    result = chaosctl("validate --json .")
+    assert [json.loads(line)["file"] for line in result.stdout.splitlines()] == ["deep/results/bad.toml", "good.toml"]
+    skipped = [line.partition(": skipped")[0] for line in result.stderr.splitlines()]
+    assert skipped == [".tox", "env", "old", "pyproject.toml"]
+    assert isinstance(chaosctl("run old/good/latest").exception, BadInput), "a recorded run may name any program"
+
+
+@pytest.mark.parametrize("text", ["", "[system", "[sytem]", 'duration = "1s"', 'application = "gone.toml"', None])
+def test_a_damaged_experiment_is_an_error(text):
+    write({"chaos/good.toml": PASSING_EXPERIMENT})
+    if text is None:
+        Path("chaos/damaged.toml").symlink_to("gone")
+    else:
+        write({"chaos/damaged.toml": text})
+    assert "damaged.toml" in str(chaosctl("run --simulate chaos").exception)
+
+
+def test_a_folder_without_experiments_is_an_error_also_in_junit():
+    write({"good.toml": PASSING_EXPERIMENT, "chaos/pyproject.toml": "[project]"})
+    for command in ("sweep", "run"):
+        assert "chaos: this folder has no experiment" in str(chaosctl(f"{command} good.toml chaos").exception)
+    assert is_red(chaosctl("report --junit").stdout.strip())
+    result = chaosctl("validate --json chaos good.toml")
+    assert (result.exit_code, [json.loads(line)["valid"] for line in result.stdout.splitlines()]) == (2, [False, True])
