@@ -3,7 +3,8 @@
     make site
 
 The pages are the Markdown files of the checkout. Each other file or folder that they link to gets a page with its
-source. A link to a missing file or heading fails the build. The site needs no server and no network.
+source. A link to a missing file or heading fails the build. The site needs no server and no network, but
+the build needs Chromium for the pictures of the gallery (`make browser`).
 """
 
 import contextlib
@@ -12,14 +13,17 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from html import escape
 from pathlib import Path
 
-from draw_report import report_of
+from draw_report import open_browser, report_of, screenshot
 
 ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "build" / "site"
 LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
 """The path in a local Markdown link."""
+MENU_ENTRY = re.compile(r"^[-|] \[([^]]+)\]\(([^):#]+)\)", re.MULTILINE)
+"""The title and the path of a link that begins a list item or a table row."""
 SOURCE_LANGUAGES = {".py": "python", ".toml": "toml", ".json": "json", ".yaml": "yaml", ".js": "js", ".sql": "sql"}
 
 GALLERY = {
@@ -36,7 +40,7 @@ GALLERY = {
     "Message transaction": "message-transaction/producer-crash",
     "TCC": "tcc/manager-crash",
     "Local message table (outbox)": "outbox/sender-crash",
-    "Paxos, roles together": "paxos/minority-partition",
+    "Paxos, a duel of proposers": "paxos/duel",
     "Paxos, roles apart": "paxos/roles-apart",
 }
 """A built-in experiment for each topic."""
@@ -63,8 +67,7 @@ def main() -> int:
         add_page(ROOT / "README.md", pages)
         (pages / "conf.py").write_text(CONFIGURATION)
         (pages / "gallery.md").write_text(gallery(Path("reports")), "utf-8")
-        with (pages / "index.md").open("a", encoding="utf-8") as index:
-            index.write(_menu())
+        add_menu(pages)
         status = subprocess.call([sys.executable, "-m", "sphinx", "-q", "-W", "-d", "doctrees", pages, SITE])
     if status == 0:
         print(f"Open {SITE / 'index.html'}")
@@ -98,19 +101,34 @@ def add_page(path: Path, pages: Path) -> Path:
 
 
 def gallery(reports: Path) -> str:
-    """Write a report for each topic below `reports`, and return the page that lists them."""
-    parts = ["# Gallery", "Each report comes from a simulated run. Its command gives you the same numbers."]
-    for topic, experiment in GALLERY.items():
-        run, html = report_of(experiment)
-        if not run.verdict.as_expected:
-            raise SystemExit(f"{experiment} did not end as expected: {run.verdict.why}")
-        name = f"gallery/{experiment}.html"
-        (reports / name).parent.mkdir(parents=True, exist_ok=True)
-        (reports / name).write_text(html, "utf-8")
-        summary = run.plan.experiment.description.partition("\n\n")[0]
-        link = f'Verdict: **{run.verdict.verdict}**, as expected. <a href="{name}">Open the report</a>'
-        parts += [f"## {topic}", summary, link, f"    chaosctl run --simulate {experiment}"]
+    """Write a report and its picture for each topic below `reports`, and return the page that shows them."""
+    parts = [
+        "# Gallery",
+        "What does a split brain look like, or a blocked two-phase commit? Click a picture to open its report and step "
+        "through the messages. The runs are simulated, so the command below each picture gives you the same numbers.",
+    ]
+    with open_browser() as browser:
+        for topic, experiment in GALLERY.items():
+            run, html = report_of(experiment)
+            if not run.verdict.as_expected:
+                raise SystemExit(f"{experiment} did not end as expected: {run.verdict.why}")
+            name = f"gallery/{experiment}"
+            screenshot(browser, html, reports / f"{name}.png")
+            (reports / f"{name}.html").write_text(html, "utf-8")
+            summary = run.plan.experiment.description.partition("\n\n")[0]
+            picture = f'<img src="{name}.png" alt="Report: {escape(topic)}" style="border: 1px solid #ccc">'
+            link = f'<a href="{name}.html">{picture}</a>'
+            parts += [f"## {topic}", summary, link, f"    chaosctl run --simulate {experiment}"]
     return "\n\n".join(parts)
+
+
+def add_menu(pages: Path) -> None:
+    """Give the site a menu with the groups of docs/README.md, and the reference a submenu from its own index."""
+    home, reference = pages / "index.md", pages / "docs/reference/README.md"
+    _append_toctree(home, [("Gallery", "gallery"), ("All pages", "docs/README"), ("中文", "README.zh")])
+    for section in (pages / "docs/README.md").read_text("utf-8").split("\n## ")[1:]:
+        _append_toctree(home, MENU_ENTRY.findall(section), caption=section.partition("\n")[0])
+    _append_toctree(reference, MENU_ENTRY.findall(reference.read_text("utf-8")))
 
 
 def _source_page(path: Path) -> str:
@@ -125,10 +143,13 @@ def _source_page(path: Path) -> str:
     return "\n\n".join(parts)
 
 
-def _menu() -> str:
-    """Return the site's menu, in the order of docs/README.md."""
-    linked = LINK.findall((ROOT / "docs" / "README.md").read_text("utf-8"))
-    return "\n".join(["", "```{toctree}", ":hidden:", "gallery", *(f"docs/{name}" for name in linked), "```"])
+def _append_toctree(page: Path, entries: list[tuple[str, str]], caption: str = "") -> None:
+    """Put the entries, each a title and a path, below a page in the menu."""
+    assert entries, f"{page} lists no pages for the menu"
+    options = [":hidden:", f":caption: {caption}"] if caption else [":hidden:"]
+    lines = [f"{title.replace('`', '')} <{path}>" for title, path in entries]
+    with page.open("a", encoding="utf-8") as file:
+        print("", "```{toctree}", *options, *lines, "```", sep="\n", file=file)
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.reports.formatting import format_metric
 
 ROOT = Path(__file__).parents[1]
-PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")))
 COLUMNS = "100"
 
 TABLE = re.compile(
@@ -36,7 +36,7 @@ TABLE = re.compile(
     re.MULTILINE,
 )
 CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:(?!```).*\n)*)(?=```$)", re.MULTILINE)
-FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
+FILE_TO_SAVE = re.compile(r"(?:Save it as|保存为) `(.+?)`.\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
 
 

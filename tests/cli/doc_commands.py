@@ -26,7 +26,6 @@ NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
-    "pip install .": INSTALLS,
     "pip install '.[cluster]'": INSTALLS,
     "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
     "pip install mfusepy": INSTALLS,
@@ -87,7 +86,7 @@ def inline_commands(prose: str) -> list[DocCommand]:
 
 def _parse_command(line: str) -> DocCommand:
     command, _, comment = line.partition(" # ")
-    expected = re.search(r"exits with (\d+)", comment)
+    expected = re.search(r"(?:exits with|退出码为) (\d+)", comment)
     return DocCommand(command.strip(), int(expected[1]) if expected else 0)
 
 

@@ -89,7 +89,7 @@ def write_experiments(folder):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_the_job_of_the_readme_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
-    inputs = inputs_on(PAGE) | {"options": "--simulate\n--set description=$(>injected)"}
+    inputs = inputs_on(ROOT / "README.md") | {"options": "--simulate\n--set description=$(>injected)"}
     project = tmp_path / "their project"
     write_experiments(project / inputs["experiments"])
 

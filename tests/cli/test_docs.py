@@ -35,7 +35,8 @@ DOCS = ROOT / "docs"
 PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"})
 TRANSACTIONS = "your-transactions.md"
 INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
-ALL_PAGES = [ROOT / "README.md", *PAGES]
+READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
+ALL_PAGES = [*READMES, *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
 OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
@@ -63,7 +64,7 @@ def test_links_resolve(page):
 @pytest.mark.parametrize("index", INDEXES, ids=lambda index: index.parent.name)
 def test_index_names_all_that_its_folder_has(index):
     linked = {file.partition("/")[0] for file, _ in LINK.findall(index.read_text("utf-8"))}
-    entries = [path for path in index.parent.iterdir() if path != index and path.suffix != ".png"]
+    entries = [path for path in index.parent.iterdir() if path != index and path.name != "pictures"]
     assert {path.name for path in entries if not path.name.startswith((".", "__"))} <= linked
 
 
@@ -76,6 +77,14 @@ def _anchors(page):
 def test_the_readme_begins_with_two_commands():
     readme = ROOT / "README.md"
     assert [command.text for command in find_commands(readme)[:2]] == ["make demo", "make test"]
+
+
+def test_both_readmes_have_the_same_commands_files_and_outputs():
+    """So the tests that follow the English README also cover the Chinese one."""
+    english, translated = (
+        (find_commands(page), re.findall(r"```.*?```", page.read_text("utf-8"), re.DOTALL)) for page in READMES
+    )
+    assert translated == english
 
 
 def test_claims_have_the_same_verdict_in_both_languages():
@@ -203,13 +212,32 @@ def test_commands_exit_as_documented(page, checkout):
     assert failures == []
 
 
+@pytest.mark.thorough
+def test_the_edits_of_the_tutorial_end_as_it_says():
+    fault, threshold, other_faults = re.findall(
+        r"```toml\n(.*?)```", (DOCS / "tutorial.md").read_text("utf-8"), re.DOTALL
+    )
+    CliRunner().invoke(app, ["new", "my-test", "--pattern", "raft-election"])
+    file = Path("my-test.toml")
+    edited = file.read_text().replace("[expect]", f"{fault}[expect]") + threshold
+    without_faults = edited[: edited.index("[[faults]]")] + edited[edited.index("[expect]") :]
+    for text, exit_code in (
+        (edited, 0),
+        (edited.replace('max = "500ms"', 'max = "50ms"'), 1),
+        (without_faults.removesuffix(threshold).replace("[system]", f"{other_faults}[system]"), 0),
+    ):
+        file.write_text(text)
+        result = CliRunner().invoke(app, ["run", "--simulate", file.name])
+        assert result.exit_code == exit_code, result.output
+
+
 def test_no_exemption_is_unused():
     assert set(NOT_RUN) <= {command.text for page in ALL_PAGES for command in find_commands(page)}
 
 
 @pytest.mark.parametrize(
     ("page", "name"),
-    [(ROOT / "README.md", "kvd"), (DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
+    [(DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
 )
 def test_the_service_is_shown_as_it_is(page, name):
     blocks = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
