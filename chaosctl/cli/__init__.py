@@ -34,7 +34,7 @@ def main() -> None:
     except ChaosctlError as error:
         print(error, file=sys.stderr)
         if os.environ.get("GITHUB_ACTIONS") == "true":
-            _report_to_github(error)
+            report_error_to_github(error)
         sys.exit(error.exit_code)
     finally:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # An exception during shutdown would print a traceback.
@@ -45,7 +45,7 @@ def _exit_on_interrupt(_signal: int, _frame: FrameType | None) -> None:
     raise SystemExit(ExitCode.INTERRUPTED)
 
 
-def _report_to_github(error: ChaosctlError) -> None:
+def report_error_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
     from chaosctl.cli.output import report_to_github  # noqa: PLC0415 - only needed here.
     from chaosctl.reports.ci.github import error_annotations  # noqa: PLC0415 - slow to import.

@@ -20,7 +20,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
 from chaosctl.search.baseline_changes import compare_with
-from chaosctl.support.errors import resolve_all
+from chaosctl.support.errors import naming_errors, resolve_all
 from chaosctl.support.machine import core_count
 
 
@@ -35,7 +35,8 @@ class SavedBaseline:
 
     def compare(self, results: Path) -> BaselineComparison:
         """Simulate the baseline's seeds and return the differences. Suggested commands will use `results`."""
-        comparison = compare_with(self.measurements, self.experiment, self.name, core_count())
+        with naming_errors(self.name):
+            comparison = compare_with(self.measurements, self.experiment, self.name, core_count())
         return replace(comparison, results=str(results), overrides=list(self.overrides))
 
 
@@ -46,7 +47,8 @@ def save_baselines(names: Sequence[str]) -> None:
     plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):
         baseline_file = baseline.path_of(file)
-        baseline.save(baseline.create(plan.experiment, core_count()), baseline_file)
+        with naming_errors(str(file), when=len(files) > 1):
+            baseline.save(baseline.create(plan.experiment, core_count()), baseline_file)
         typer.echo(str(baseline_file))
 
 

@@ -5,6 +5,7 @@ This module turns the options into columns, and prints and saves the result. `se
 
 import shutil
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -44,10 +45,10 @@ from chaosctl.search.compare import (
     prepare_process_runs,
     simulate_job,
 )
-from chaosctl.search.compare.columns import ColumnSpec, list_columns
+from chaosctl.search.compare.columns import ColumnSpec, list_columns, variants_text
 from chaosctl.search.compare.document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.pool import simulation_pool
-from chaosctl.support.errors import BadInput, Diagnostic, ExitCode, resolve_all
+from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic, ExitCode, naming_errors, resolve_all
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
@@ -190,18 +191,31 @@ def _require_known_metric(name: str) -> None:
 def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
     """Load the experiment of each column. Raises BadInput with the errors of all of them."""
     columns: list[Column] = []
-    diagnostics: dict[Diagnostic, None] = {}  # An ordered set: columns of one file repeat its errors.
+    specs_by_error: dict[Diagnostic, list[ColumnSpec]] = {}  # Columns of one file repeat its errors.
     for spec in specs:
         column_overrides = (*overrides, *spec.overrides)
         try:
             plan = load_plan(find_experiment(spec.experiment), seed=0, overrides=column_overrides, simulate=simulate)
         except BadInput as error:
-            diagnostics |= dict.fromkeys(error.diagnostics)
+            for diagnostic in error.diagnostics:
+                specs_by_error.setdefault(diagnostic, []).append(spec)
+        except ChaosctlError:
+            with naming_errors(variants_text([spec.label])):
+                raise
         else:
             columns.append(Column(spec.label, column_overrides, plan.experiment))
-    if diagnostics:
-        raise BadInput(list(diagnostics))
+    if specs_by_error:
+        raise BadInput([_with_variants(error, failed, len(specs)) for error, failed in specs_by_error.items()])
     return columns
+
+
+def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count: int) -> Diagnostic:
+    """Return an error with the variants that have it, because the file may be valid by itself."""
+    override = error.file.removeprefix("--set ")
+    if override in failed[0].overrides:  # It comes from an option such as --vary, and the user has typed no --set.
+        error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
+    is_everywhere = len(failed) == column_count > 1
+    return error.about("every variant" if is_everywhere else variants_text([spec.label for spec in failed]))
 
 
 def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Path:

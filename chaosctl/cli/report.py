@@ -275,4 +275,4 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
         write_text(file, junit.render_errors(command.errors))
         typer.echo(str(file))
     elif command.errors:
-        typer.echo(f"No report of {', '.join(command.errors)}: the last command could not run it.", err=True)
+        typer.echo(f"No report of {', '.join(command.errors)}: the last command got no result for it.", err=True)

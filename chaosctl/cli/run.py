@@ -16,6 +16,7 @@ import typer
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
+from chaosctl.cli import report_error_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, print_notice, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
@@ -26,7 +27,7 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
-from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode
+from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
 
 if TYPE_CHECKING:
     from chaosctl.cli.baselines import SavedBaseline
@@ -81,16 +82,18 @@ def run(
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(experiments, overrides or []) if baseline else {}
 
+        # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.
+        command.errors = dict.fromkeys(experiments, "The command ended before this experiment had a result.")
         codes: list[ExitCode] = []
         for name, finish_run in zip(experiments, runs, strict=True):
             try:
-                result = finish_run()
+                with naming_errors(name, when=len(experiments) > 1):
+                    result = finish_run()
             except ChaosctlError as error:
                 # The other experiments still run, so that one CI job reports on all of them.
-                typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
-                printer.note_error(name)
+                printer.show_error(name, error)
                 continue
             command.add(result.folder)
             codes.append(result.exit_code)
@@ -99,6 +102,7 @@ def run(
                 codes.append(_show_with_baseline(result.folder, baselines[name], results, printer))
             else:
                 printer.show(result.folder)
+            command.errors.pop(name, None)
             printer.finish(name, result.folder)
             if result.interrupted:
                 break
@@ -146,7 +150,10 @@ class _RunPrinter:
         if in_github():
             _report_to_github(folder, name)
 
-    def note_error(self, name: str) -> None:
+    def show_error(self, name: str, error: ChaosctlError) -> None:
+        print_notice(str(error))
+        if in_github():
+            report_error_to_github(error)
         self.summaries.append(screen.ExperimentSummary.without_run(name, "see the error above"))
 
     def summarize(self, names: Sequence[str]) -> None:
@@ -154,7 +161,9 @@ class _RunPrinter:
         if not self.has_summary:
             return
         skipped_names = names[len(self.summaries) :]
-        skipped = [screen.ExperimentSummary.without_run(name, "not started") for name in skipped_names]
+        skipped = [
+            screen.ExperimentSummary.without_run(name, "not started", is_interrupted=True) for name in skipped_names
+        ]
         screen.render_summary([*self.summaries, *skipped], full.standard_console())
 
 

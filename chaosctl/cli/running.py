@@ -21,7 +21,7 @@ from chaosctl.runner.planning import origin_of_run
 from chaosctl.runner.result import RunResult, SavedRun
 from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.support.errors import ExitCode
+from chaosctl.support.errors import ExitCode, naming_errors
 from chaosctl.support.text import escape_controls
 
 POLL_INTERVAL_S = 0.1
@@ -62,13 +62,17 @@ def runs_on_cluster(
         return SavedRun(folder, ExitCode(verdict.exit_code) if verdict else ExitCode.RUN_ERROR, interrupted=False)
 
     files = [find_experiment(name) for name in names]
-    experiments = [load_file(file, catalogue(), overrides) for file in files]
+    experiments = []
+    for name, file in zip(names, files, strict=True):
+        with naming_errors(name, when=len(names) > 1):
+            experiments.append(load_file(file, catalogue(), overrides))
     jobs = [job_for(file, overrides, task="run", seed=seed) for file in files]
     for job, name in zip(jobs, names, strict=True):
         job.files.append(name)  # A built-in experiment is found by its name.
     with closing(Cluster(address)) as cluster:
-        for job in jobs:
-            cluster.require_files(job)
+        for job, name in zip(jobs, names, strict=True):
+            with naming_errors(name, when=len(names) > 1):
+                cluster.require_files(job)
         started = [cluster.run(job, results, each.name) for job, each in zip(jobs, experiments, strict=True)]
         yield [partial(wait, wait_for_folder, file) for wait_for_folder, file in zip(started, files, strict=True)]
 

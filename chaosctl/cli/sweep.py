@@ -40,7 +40,7 @@ from chaosctl.search.pool.local import JobRunner
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
-from chaosctl.support.errors import BadInput, ExitCode
+from chaosctl.support.errors import BadInput, ExitCode, naming_errors
 from chaosctl.support.machine import core_count
 
 DEFAULT_SIMULATED_SEEDS = 100
@@ -106,18 +106,19 @@ def sweep(
             seed_count = DEFAULT_SIMULATED_SEEDS if is_simulated else DEFAULT_REAL_SEEDS
         options = SweepOptions(first_seed, seed_count, limit_s, until_fail=until_fail, swarm=swarm)
 
-        if check_determinism:
-            code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
-        else:
-            pool = simulation_pool(run_seed, dask, worker_count) if is_simulated else ProcessRunner(results)
-            origin = _origin(name, overrides or [], options, baseline=baseline)
-            with redirect_stdout(sys.stderr) if as_csv else nullcontext():  # The summary explains the exit code.
-                result = _sweep_experiment(
-                    plan.experiment, origin, options, results, pool, as_json=as_json, as_html=as_html
-                )
-            code = result.exit_code
-            csv_runs += tidy_csv.runs_of_sweep(result, origin.as_stored(results).text) if as_csv else ()
-            _save_comparisons([each for each in comparisons if each.file == name], results)
+        with naming_errors(name, when=len(experiments) > 1):
+            if check_determinism:
+                code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
+            else:
+                pool = simulation_pool(run_seed, dask, worker_count) if is_simulated else ProcessRunner(results)
+                origin = _origin(name, overrides or [], options, baseline=baseline)
+                with redirect_stdout(sys.stderr) if as_csv else nullcontext():  # The summary explains the exit code.
+                    result = _sweep_experiment(
+                        plan.experiment, origin, options, results, pool, as_json=as_json, as_html=as_html
+                    )
+                code = result.exit_code
+                csv_runs += tidy_csv.runs_of_sweep(result, origin.as_stored(results).text) if as_csv else ()
+                _save_comparisons([each for each in comparisons if each.file == name], results)
         codes.append(code)
         if code is ExitCode.INTERRUPTED:
             break

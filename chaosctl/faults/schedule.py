@@ -110,8 +110,11 @@ class Schedule:
         """Report that a real program waits for its slow disk."""
         self._nodes.sync_delayed(node)
 
-    def end_load(self) -> None:
-        """End all active faults, latest first, and log those that never happened. Further calls do nothing."""
+    def end_load(self, *, is_early: bool = False) -> None:
+        """End all active faults, latest first, and log those that never happened. Further calls do nothing.
+
+        `is_early` means that an interrupt or an error ends the run, so a fault is not to blame if it has not started.
+        """
         if self._has_load_ended:
             return
         self._has_load_ended = True
@@ -120,7 +123,9 @@ class Schedule:
         for planned in self._planned:
             if not planned.occurrence_count:
                 why = self._armed[planned].why_not_fired() if planned in self._armed else planned.why_not_started
-                self._log(planned, next(self._occurrence_numbers), "never", why=why)
+                self._log(
+                    planned, next(self._occurrence_numbers), "never", why="the run ended early" if is_early else why
+                )
         self._armed.clear()
         self._without_target.clear()
 

@@ -87,7 +87,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
     return Story(
         verdict=verdict.verdict if verdict is not None else "broken",
         name=printable(run.recording.info.experiment),
-        expectation=_expectation(verdict),
+        expectation="interrupted" if run.recording.is_interrupted else _expectation(verdict),
         is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
@@ -124,7 +124,9 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         return
 
     failed = failed_checks(run)
-    yield from _missing_failures(verdict, [name for name in run.experiment.expect.violates if name not in failed])
+    not_failed = [name for name in run.experiment.expect.violates if name not in failed]
+    if not run.recording.is_interrupted:  # They might still have failed.
+        yield from _missing_failures(verdict, not_failed)
 
     match verdict.verdict:
         case "fail":
@@ -134,7 +136,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case _:
             yield _pass_summary(verdict)
             yield from _allowed_overlap(run, verdict)
-    overload = describe_overloads(run.recording)
+    overload = "" if run.recording.is_interrupted else describe_overloads(run.recording)  # It may have been temporary.
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):
         yield printable(overload)
@@ -268,7 +270,7 @@ def _next_command(run: StoredRun, report_options: Sequence[str]) -> str:
     If a busy machine left the verdict unknown, the report has nothing more to show. A slower run needs less of the
     machine, and may reach a verdict.
     """
-    if run.verdict is not None and run.verdict.verdict == "unknown":
+    if run.verdict is not None and run.verdict.verdict == "unknown" and run.recording.complete:
         factor = slowdown_advised(run.recording)
         if factor:
             return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")

@@ -153,7 +153,7 @@ class Conductor:
     def close(self) -> None:
         """End any active faults and flush the recording. Must be called however the run ends."""
         if self.journal.has_begun and not self.load_end_ns:
-            self._end_faults()
+            self._end_faults(is_early=True)
         self.commands.finish()
         self.lateness.record_delays(self.journal.message_count)
         self.lateness.record_lag(self.clients.tally)
@@ -162,12 +162,12 @@ class Conductor:
         self._is_closed = True
         self.journal.recorder.flush()
 
-    def _end_faults(self) -> None:
+    def _end_faults(self, *, is_early: bool = False) -> None:
         # Some faults wait for a node to reach a certain point in its code. Cancel them first, because ending the
         # other faults restarts nodes, which would otherwise crash at such a point after the last fault.
         self.members.disarm()
         self.load_end_ns = min(self.clock.now_ns(), self.plan.faults_end_ns)
-        self.schedule.end_load()
+        self.schedule.end_load(is_early=is_early)
 
     async def _wait_for_restarts(self) -> None:
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)

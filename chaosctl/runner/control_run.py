@@ -51,6 +51,7 @@ def run_with_control(
     except RunError:  # The damage has outlasted the first run, as it can in a service that chaosctl did not start.
         return run
     if control.interrupted:
+        notify("Interrupted, so it is still open whether the faults caused the refusals that the report shows.")
         return replace(run, interrupted=True)
     if not refused <= {operation for _node, operation in refused_for_good(control.recording)}:
         return run

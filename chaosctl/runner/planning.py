@@ -12,7 +12,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import CPU_NEEDS_SIMULATION, Plan, plan_for
 from chaosctl.runner.subjects import subject_of
-from chaosctl.support.errors import BadInput, resolve_all
+from chaosctl.support.errors import BadInput, naming_errors, resolve_all
 
 RANDOM_SEED_BITS = 32
 """Keeps a random seed short enough to type after --seed."""
@@ -22,9 +22,12 @@ def load_plans(
     names: Sequence[str], *, seed: int | None, overrides: Sequence[str], simulate: bool | None
 ) -> list[Plan]:
     """Load a plan for each file or built-in experiment. Raises BadInput with the errors of all of them."""
-    return resolve_all(
-        lambda name: load_plan(find_experiment(name), seed=seed, overrides=overrides, simulate=simulate), names
-    )
+
+    def load(name: str) -> Plan:
+        with naming_errors(name, when=len(names) > 1):
+            return load_plan(find_experiment(name), seed=seed, overrides=overrides, simulate=simulate)
+
+    return resolve_all(load, names)
 
 
 def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:

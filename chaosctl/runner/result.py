@@ -63,4 +63,5 @@ def make_recording(plan: Plan, recorder: Recorder, status: RunStatus, *, is_simu
     info = plan.describe_run(status.load_end_ns, status.end_ns, is_simulated=is_simulated)
     recording = recorder.recording(info)
     recording.complete = status.complete
+    recording.is_interrupted = status.interrupted and not status.complete
     return recording

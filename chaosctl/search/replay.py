@@ -66,12 +66,18 @@ def replay(folder: Path) -> Replay:
     if subject_of(experiment).default_runtime != "simulation":
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
 
+    if run.recording.is_interrupted:
+        raise BadInput(f"{folder}: was interrupted, so a whole run would differ from it. Run the experiment again.")
+
     plan = make_plan(experiment, int(metadata["seed"]))
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         if run.recording.info.is_counterexample:
             replay_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), Path(results))
         else:
-            replay_folder = run_in_simulation(plan, Path(results)).without_rows().folder
+            replayed = run_in_simulation(plan, Path(results)).without_rows()
+            if replayed.interrupted:  # The missing rest is no divergence.
+                raise KeyboardInterrupt
+            replay_folder = replayed.folder
         by_file = (_first_divergence(name, folder, replay_folder) for name in COMPARED_FILES)
         divergences = [divergence for divergence in by_file if divergence is not None]
         if not divergences:

@@ -162,7 +162,7 @@ class Sweep:
         """Return the reasons why the sweep cannot pass even if no seed failed."""
         total = len(self.results)
         if total == 0:
-            limit = "" if self.options.seconds is None else f" within {self.options.seconds:g} s"
+            limit = "" if self.options.seconds is None or self.is_interrupted else f" within {self.options.seconds:g} s"
             return [f"No seed finished{limit}"]
 
         reasons = []

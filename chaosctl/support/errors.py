@@ -14,8 +14,9 @@ Nodes run in other processes and cannot raise these errors to the runner. They u
 
 import shlex
 import sys
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from importlib.util import find_spec
 from pathlib import Path
@@ -59,6 +60,12 @@ class Diagnostic:
     """Text of the offending line."""
     width: int = 1
     """Number of characters to underline."""
+
+    def about(self, subject: str) -> "Diagnostic":
+        """Return it with the experiment or variant that has this error, unless its place already says that."""
+        if self.file == subject or self.what.startswith(f"{subject}:"):
+            return self
+        return replace(self, what=f"in {subject}: {self.what}" if self.file else f"{subject}: {self.what}")
 
     def __str__(self) -> str:
         """Return `file:line:column: path: message`, followed by the underlined source line if there is one."""
@@ -130,6 +137,19 @@ def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:
     if diagnostics:
         raise BadInput(diagnostics)
     return results
+
+
+@contextmanager
+def naming_errors(subject: str, *, when: bool = True) -> Iterator[None]:
+    """Let the errors of this block say which of several experiments or variants they are about."""
+    try:
+        yield
+    except ChaosctlError as error:
+        if when and isinstance(error, BadInput):
+            raise BadInput([diagnostic.about(subject) for diagnostic in error.diagnostics]) from error
+        if when and not str(error).startswith(f"{subject}:"):
+            error.args = (f"{subject}: {error}",)
+        raise
 
 
 def require_real_processes() -> None:

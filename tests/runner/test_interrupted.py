@@ -50,7 +50,7 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     assert wait_for_leftovers(program.mark, timeout_s=0) == []
 
     assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
-    assert "The recording is incomplete" in output
+    assert "The run was interrupted" in output
     run_json = json.loads((folder / "run.json").read_text())
     assert (run_json["complete"], run_json["interrupted"]) == (False, True)
     assert [row["phase"] for row in read_rows(folder / "faults.jsonl")][-2:] == ["applied", "healed"]

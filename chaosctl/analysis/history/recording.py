@@ -35,6 +35,8 @@ class Recording:
     """False if the run was interrupted or a file is truncated."""
     notes: list[str] = field(default_factory=list)
     """Sentences for the user about what is missing."""
+    is_interrupted: bool = False
+    """Whether Ctrl-C or SIGTERM is the reason why it is not `complete`."""
     cache: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
     """The result of each function with `cached_per_recording`."""
 

@@ -78,13 +78,15 @@ class CoverageGap(NamedTuple):
         return self.text if self.cause == BUSY_MACHINE else ""
 
 
-def coverage_gaps(recording: Recording, *, is_drawn: bool = False) -> list[CoverageGap]:
+def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: bool = False) -> list[CoverageGap]:
     """Return why this run proves nothing; empty if it may prove something.
 
     The verdict shows the first gap, so causes come before their consequences.
 
     A run whose faults a swarm has drawn (`is_drawn`) has no author who meant each of them, and measures nothing against
     the time before them. It is enough that one fault had an effect, and that the system served.
+
+    If the run `is_stopped`, its file is not blamed for what is untested, because the rest might have tested it.
     """
     node_gaps = _gaps("node-problem", _describe_node_problems(recording))
     untested_gaps = _gaps("nothing-finished", _why_nothing_finished(recording))
@@ -94,7 +96,9 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False) -> list[Cover
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
     else:
         untested_gaps += [*_gaps_of_ineffective_faults(recording), *_gaps("unsteady", why_not_steady(recording))]
-    if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
+    if is_stopped:
+        untested_gaps = []
+    elif not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
         untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
         untested_gaps += _gaps("idle-during-faults", _why_no_request_met_a_fault(recording))
 
@@ -115,6 +119,11 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False) -> list[Cover
         *_gaps("incomplete", _why_incomplete(recording)),
         *untested_gaps,
     ]
+
+
+def was_stopped(recording: Recording) -> bool:
+    """Return whether a run ended early for a reason outside the experiment, such as Ctrl-C or `kill -9`."""
+    return not recording.complete and not events_of(recording, LimitReached)
 
 
 def _delays_may_explain_gaps(recording: Recording) -> bool:
@@ -168,7 +177,7 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
         if not has_started:
             why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
             advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
-            text = f'Fault "{name}" did not start: {why}. {advice}.'
+            text = f'Fault "{name}" did not start: {why}.' + (f" {advice}." if recording.complete else "")
             yield CoverageGap(f"not-started/{name}", text)
         elif not had_effect and name in slow_disks:
             advice = "Let it last longer, send writes, or check that the program syncs its data"
@@ -281,7 +290,7 @@ def _why_incomplete(recording: Recording) -> Iterator[str]:
     """Yield a reason if the run was interrupted."""
     if recording.complete:
         return
-    sentences = ["The recording is incomplete."]
+    sentences = ["The run was interrupted." if recording.is_interrupted else "The recording is incomplete."]
     started = {event.node for event in events_of(recording, Started)}
     ready = {event.node for event in events_of(recording, Ready)}
     if not started <= ready:

@@ -22,7 +22,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.analysis.verdict.blame import with_blamed_fault
-from chaosctl.analysis.verdict.coverage import coverage_gaps
+from chaosctl.analysis.verdict.coverage import coverage_gaps, was_stopped
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
 from chaosctl.analysis.verdict.overload import OVERLOADED
@@ -34,6 +34,8 @@ from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import plural
 from chaosctl.support.user_code import is_user_file
 
+ENDED_EARLY = "The run ended early, so this has no result."
+
 
 def judge(
     recording: Recording, expect: ExpectTable, check_names: Sequence[str], metrics: RunMetrics
@@ -42,12 +44,20 @@ def judge(
 
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
+    is_stopped = was_stopped(recording)
     if recording.info.is_counterexample:
         checks, thresholds, gaps = _judge_counterexample(recording, expect, check_names), [], []
     else:
         checks = _judge_checks(recording, expect, check_names)
         thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-        gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults)
+        gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults, is_stopped=is_stopped)
+    if is_stopped:
+        checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
+        # A threshold is about the whole run, whose rest could have met or missed it.
+        thresholds = [
+            replace(each, result=Verdict.UNKNOWN, why=ENDED_EARLY, evidence=[], is_suspected=False, disturbance="")
+            for each in thresholds
+        ]
     # A doubt is a reason why the run may have tested nothing.
     doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
     if not checks and not thresholds:
@@ -62,6 +72,8 @@ def judge(
         doubts = _with_overriding_reason(doubts, recording, ordered_checks)
     reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
+    if is_stopped and (verdict is Verdict.UNKNOWN or exit_code is ExitCode.UNKNOWN):
+        exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
 
     # A delay that is too brief to disturb the run may still have left one result unknown.
     explanations = [doubt.disturbance for doubt in doubts] + [check.disturbance for check in checks.values()]
@@ -167,6 +179,13 @@ def run_check(
     return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
 
 
+def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
+    """Return what the beginning of a run proves. A violation stands, but advice assumes a whole run."""
+    if result.result is Verdict.UNKNOWN or (must_fail and result.result is Verdict.PASS):
+        return replace(untested(ENDED_EARLY), rank=result.rank)
+    return result
+
+
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
     """A planted bug may show only if events happen in an exact order, and a busy machine can change that order."""
     busy = describe_busy_machine(recording)
@@ -269,5 +288,5 @@ def _compare_with_expectation(
         sentences.append(f"Also failed: {', '.join(also_failed)}.")
     threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
-        sentences.append("A threshold was not met.")
+        sentences.append(f"A threshold {'was not met' if threshold_verdict is Verdict.FAIL else 'has no result'}.")
     return exit_code_for(threshold_verdict, expected=Verdict.PASS), _Reason(" ".join(sentences))

@@ -66,6 +66,8 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
     expect_line = 1 if expect is None else expect.line
 
     annotations = []
+    if run.recording.is_interrupted and verdict.verdict == "unknown":  # No line of the file is to blame.
+        return [f"::warning title=chaosctl::{_escape_data(f'{file}: {printable(verdict.why)}')}"]
     for number, threshold in enumerate(summary.threshold_lines(run)):
         if threshold.result != "pass":
             position = positions.get(("expect", "thresholds", number))

@@ -72,6 +72,8 @@ class Contrast(NamedTuple):
 
 def sentences(document: CompareDocument) -> list[str]:
     """Return the answer: the metrics that the user named, the variants that failed, and the largest differences."""
+    if document["is_interrupted"]:
+        return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:
         return []
     contrasts, named = main_contrasts(document), document["named_metrics"]

@@ -142,6 +142,8 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
         experiments = ", ".join(names)
 
     seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
+    if document["is_interrupted"] and document["seeds"]:
+        seeds = f"up to {seeds}"
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
     subject = f"{experiments}; {seeds}, {printable(document['runtime'])}{slower}"
     return Headline(verdict, f"{symbols.verdicts[verdict]} {label}", subject)

@@ -160,7 +160,7 @@ def _overall_verdict(document: SweepDocument) -> str:
         return "broken"
     if document["failed"]:
         return "fail"
-    return "unknown" if document["unknown_reasons"] or not document["passed"] else "pass"
+    return "unknown" if document["unknown_reasons"] or document["is_interrupted"] or not document["passed"] else "pass"
 
 
 def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:

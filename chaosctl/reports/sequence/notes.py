@@ -50,6 +50,7 @@ class Notes:
         self._scene = scene
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
+        self._by_chaosctl = " (by chaosctl: duration is over)" if recording.complete else " (by chaosctl)"
         self._event_counts = Counter(event.row.event for event in scene.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
@@ -64,7 +65,7 @@ class Notes:
         rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
         is_start = row.phase == "applied"
         targets = tuple(fault.row.targets)
-        by_whom = " (by chaosctl: duration is over)" if row.is_cut_short else ""
+        by_whom = self._by_chaosctl if row.is_cut_short else ""
         # It hits only certain messages, and their arrows show that.
         is_aimed = "match" in fault.row.details or "message" in fault.row.details
         if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):

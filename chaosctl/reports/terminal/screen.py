@@ -60,6 +60,7 @@ class ExperimentSummary(NamedTuple):
 
     headline: Text
     is_expected: bool
+    is_interrupted: bool = False
 
     @classmethod
     def of(cls, run: StoredRun, symbols: Symbols) -> "ExperimentSummary":
@@ -68,13 +69,17 @@ class ExperimentSummary(NamedTuple):
         story = replace(story, name=distinct_name(story.name, run.folder))
         if run.unmet_baseline and story.is_expected:
             return cls(_baseline_headline(run.unmet_baseline, symbols), is_expected=False)
-        return cls(headline(story, symbols), story.is_expected)
+        return cls(
+            headline(story, symbols), story.is_expected, run.recording.is_interrupted and story.verdict != "fail"
+        )
 
     @classmethod
-    def without_run(cls, name: str, why: str) -> "ExperimentSummary":
+    def without_run(cls, name: str, why: str, *, is_interrupted: bool = False) -> "ExperimentSummary":
         """Return the outcome of an experiment that could not run."""
         label = ("! NO VERDICT", VERDICT_STYLES["broken"])
-        return cls(Text.assemble(label, printable(f"  {name}  ({why})")), is_expected=False)
+        return cls(
+            Text.assemble(label, printable(f"  {name}  ({why})")), is_expected=False, is_interrupted=is_interrupted
+        )
 
 
 def render(run: StoredRun, console: Console) -> None:
@@ -92,8 +97,10 @@ def render_summary(summaries: Sequence[ExperimentSummary], console: Console) -> 
     """Print a line for each experiment, the unexpected results first, and then their number."""
     lines = [experiment.headline for experiment in sorted(summaries, key=lambda experiment: experiment.is_expected)]
     expected_count = sum(experiment.is_expected for experiment in summaries)
-    unexpected_count = len(summaries) - expected_count
-    total = f"{len(summaries)} experiments: {expected_count} as expected, {unexpected_count} not as expected."
+    unfinished_count = sum(experiment.is_interrupted for experiment in summaries)
+    unexpected_count = len(summaries) - expected_count - unfinished_count
+    total = f"{len(summaries)} experiments: {expected_count} as expected, {unexpected_count} not as expected"
+    total += f", {unfinished_count} not finished." if unfinished_count else "."
     sections = [
         _Section(_Priority.VERDICT, [Text("Summary", style="bold")]),
         _Section(_Priority.REASONS, _truncated_versions(lines)),

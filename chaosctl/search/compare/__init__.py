@@ -31,10 +31,11 @@ from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
+from chaosctl.search.compare.columns import variants_text
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
-from chaosctl.support.errors import ExitCode, RunError, require_real_processes
+from chaosctl.support.errors import ChaosctlError, ExitCode, RunError, naming_errors, require_real_processes
 from chaosctl.support.text import safe_name
 
 AVAILABILITY_WINDOWS = 80
@@ -229,6 +230,9 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
         except RunError as error:
             yield job, ColumnResult.of_error(job.seed, error)
             continue
+        except ChaosctlError:
+            with naming_errors(variants_text([comparison.columns[job.column_index].label])):
+                raise
         if run.interrupted:
             raise KeyboardInterrupt
 

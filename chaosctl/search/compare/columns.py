@@ -15,10 +15,12 @@ from pathlib import Path
 
 import tomli
 
-from chaosctl.analysis.history.files.search_documents import LabelPart
+from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
 from chaosctl.experiment.model import SINGLE_SERVICE_NAME, SystemTable
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.values import toml_text
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 
 EXPECT_FAILURE = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
 """A broken variant is expected to fail some check, whatever the file expects of the correct system."""
@@ -77,6 +79,11 @@ def list_columns(
         label = tuple(LabelPart(key=part.key, value=part.name) for part in parts)
         columns.append(ColumnSpec(experiment, overrides, label))
     return columns
+
+
+def variants_text(labels: Sequence[Sequence[LabelPart]]) -> str:
+    """Name columns in an error message: "variants nodes=1 and nodes=2"."""
+    return f"{plural(len(labels), 'variant')} {join_names([label_text(label) for label in labels])}"
 
 
 def _short_name(experiment: str, experiments: Sequence[str]) -> str:

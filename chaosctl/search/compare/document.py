@@ -37,12 +37,13 @@ def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> Co
     """Return the document that `compare --json` prints. `named_metrics` are the values of `--metric`."""
     metrics = _compare_metrics(comparison.columns)
     differences, seeds_needed = find_differences(comparison.columns, metrics, named_metrics)
+    finished = max(len(column.results) + len(column.job_failures) for column in comparison.columns)
     return {
         "schema": SCHEMA_VERSION,
         "runtime": comparison.runtime,
         "slowdown": comparison.slowdown,
         "first_seed": comparison.seeds.start,
-        "seeds": len(comparison.seeds),
+        "seeds": finished if comparison.is_interrupted else len(comparison.seeds),
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
         "columns": [_summarize_column(column) for column in comparison.columns],

@@ -100,7 +100,8 @@ def write_file(result: ShrinkResult, results_folder: Path) -> Path:
     path = folder / f"seed-{experiment.seed}.toml"
     checks = ", ".join(sorted(result.violated))
     why = result.why.removesuffix(".")
-    description = f"Found by shrink: the smallest experiment that still fails {checks}. {why}."
+    found = "shrink, which stopped early: an" if result.is_cut_short else "shrink: the smallest"
+    description = f"Found by {found} experiment that still fails {checks}. {why}."
     write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path
 

@@ -96,10 +96,10 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # 
         return f"The search did not finish the bounds in [verify]. {cause}"
 
     if scope.own_checks.isdisjoint(compared):
-        return (
-            "No check of the pattern compared anything within the finished bounds, so they show nothing. "
-            "Allow more time or more timers, or use `chaosctl sweep --swarm`."
-        )
+        advice = cause if search.is_interrupted else "Allow more time or more timers, or use `chaosctl sweep --swarm`."
+        return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
+    if search.is_interrupted and scope.plan.experiment.expect.verdict == "fail":
+        return f"The search has not found the expected violation yet. {cause}"
     for name in scope.plan.experiment.expect.violates:
         if name not in compared:
             return f"{name} should fail, but it {_why_undecided(search, name)}."

@@ -122,6 +122,7 @@ def read_run(folder: Path) -> StoredRun:
     _validate_runner_events(folder / EVENTS_FILE, recording.events)
     recording.notes = _interruption_notes(folder, has_finished=bool(metadata.get("complete")))
     recording.complete = not recording.notes
+    recording.is_interrupted = bool(metadata.get("interrupted")) and not metadata.get("complete")
 
     verdict, metrics = read_results(folder)
     return StoredRun(
