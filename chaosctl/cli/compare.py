@@ -28,12 +28,15 @@ from chaosctl.cli.output import (
 from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
+from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.reports.ci import github, tidy_csv
+from chaosctl.reports.formatting import first_paragraph
 from chaosctl.reports.searches import compare_answer, compare_text
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.catalogue import catalogue, pattern_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.compare import (
@@ -121,6 +124,7 @@ def compare(
 
     folder = _run_columns(comparison, results, dask)
     document = as_document(comparison, metrics)
+    document["label_meanings"] = _explain_experiments(columns) | _explain_options(vary or [], columns[0].experiment)
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
@@ -153,6 +157,28 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
     typer.echo(tidy_csv.render(runs), nl=False)
     for line in (compare_text.headline(document, stdout_symbols()), *compare_text.column_notes(document)):
         print_notice(str(line))
+
+
+def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
+    """Return the docstring of each varied option of a built-in pattern or workload, because "hot=1" says little."""
+    pattern = pattern_of(experiment)
+    workload = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
+    meanings = {}
+    for text in varied:
+        table, _, name = text.partition("=")[0].strip().rpartition(".")
+        if table == "workload.options" and workload in catalogue().workloads:
+            meanings[name] = option_docstrings(catalogue().workload_options(workload)).get(name)
+        elif table == "system.options" and pattern and experiment.system.pattern in catalogue().patterns:
+            meanings[name] = option_docstrings(pattern.options).get(name)
+    return {name: meaning for name, meaning in meanings.items() if meaning}
+
+
+def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
+    """Return how a few experiments describe themselves. An override could make a description untrue."""
+    if len(columns) > compare_text.MAX_NAMED_EXPERIMENTS:
+        return {}
+    described = [column for column in columns if column.experiment.description and not column.overrides]
+    return {label_text(column.label): first_paragraph(column.experiment.description) for column in described}
 
 
 def _judge_new_versions(document: CompareDocument) -> None:

@@ -2,9 +2,10 @@
 
 It is rendered from the command's JSON document, which calls each variant a column. From the top, the page has:
 
-- the answer, and a chart of each of its metrics: curves if a number was varied, and otherwise bars;
+- the answer;
+- all variants over one time axis. Without faults, that says little, and comes after the table;
+- a chart of each metric that differs most: curves if a number took three values or more, and otherwise bars;
 - a table with the median of each metric over the seeds;
-- the availability of all variants over time, as curves on the same axes;
 - the table again, with each variant's difference from the first. It starts collapsed.
 
 `compare_text` supplies the rows of both tables, so they match those in the terminal.
@@ -12,6 +13,7 @@ It is rendered from the command's JSON document, which calls each variant a colu
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
 
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
@@ -19,10 +21,11 @@ from chaosctl.analysis.history.files.search_documents import (
     ComparedMetric,
     CompareDocument,
     LabelPart,
+    Series,
     label_text,
 )
-from chaosctl.reports.formatting import PHASE_LABELS, format_compared, format_metric, join_nonempty
-from chaosctl.reports.html.plots import BOTTOM_Y, Scale, fault_bands
+from chaosctl.reports.formatting import PHASE_LABELS, format_compared, format_metric, join_nonempty, time_text
+from chaosctl.reports.html.plots import BOTTOM_Y, AvailabilitySpan, Scale
 from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
     Bar,
@@ -30,10 +33,11 @@ from chaosctl.reports.html.search_page import (
     Curve,
     Header,
     LineChart,
-    Overlay,
     Point,
     RunLink,
+    Strip,
     Table,
+    Timelines,
     render_search_page,
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
@@ -41,7 +45,7 @@ from chaosctl.reports.searches.compare_text import Row
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_S, to_ns
 
 PLOT_HEIGHT = 200
 """SVG units between the lowest and the highest tick."""
@@ -50,6 +54,16 @@ FIRST_X, LAST_X = 140, 930
 """Where a curve has its lowest and its highest number."""
 
 MIN_RATIO_FOR_LOG_SCALE = 10
+
+TOTALS = (
+    ("availability", ("availability", "faults"), "during faults"),
+    ("availability", ("availability", "all"), "overall"),
+    ("majority side", ("availability", "faults", "majority"), "during faults"),
+    ("minority side", ("availability", "faults", "minority"), "during faults"),
+    ("stale reads", ("stale-reads", "all"), "of all reads"),
+    ("lost writes", ("lost-writes", "all"), "in all"),
+)
+"""The name of a series, the metric that stands beside it, and its words. The first one that was measured counts."""
 
 SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the lowest seed to the highest."
 
@@ -70,19 +84,23 @@ def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     legend = compare_text.legend(document, detailed_rows, compare_text.DETAILS_LEGEND)
     details = Table("Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True)
 
-    overlay = _availability_overlay(document, runs.get(0))
-    charts = _metric_charts(document)
+    timelines, charts = _timelines(document), list(_metric_charts(document))
+    parts: list[BarChart | LineChart | Table | Timelines] = [*charts, overview, details]
+    parts.insert(0 if compare_text.has_faults(document) else -1, timelines)
     failed = [_variant_label(column) for column in columns if _has_failed(column)]
-    return render_search_page("comparison", _header(document), [*charts, overview, overlay, details], failed)
+    return render_search_page("comparison", _header(document), parts, failed)
 
 
 def _header(document: CompareDocument) -> Header:
     """The answer is the heading, unless the exit code needs an explanation."""
     headline, exit_code = compare_text.headline(document, UNICODE), document["exit_code"]
     answer, notes = compare_answer.sentences(document), compare_text.column_notes(document)
+    meanings = compare_text.label_meanings(document)
     if answer and exit_code == ExitCode.PASSED:
-        return Header(Headline(headline.verdict, "", answer[0]), exit_code, [*answer[1:], *notes], str(headline))
-    return Header(headline, exit_code, [*answer, *notes])
+        has_failure = any(map(_has_failed, document["columns"]))  # An expected one must not look green.
+        heading = Headline("fail" if has_failure else "pass", "", " ".join(answer[:2]))
+        return Header(heading, exit_code, [*answer[2:], *notes], str(headline), meanings)
+    return Header(headline, exit_code, [*answer, *notes], remarks=meanings)
 
 
 def _variant_label(column: ColumnSummary) -> str:
@@ -105,31 +123,57 @@ def _row_texts(rows: Iterable[Row]) -> list[tuple[str, ...]]:
     return [(row.label, *row.texts) for row in rows]
 
 
-def _availability_overlay(document: CompareDocument, first_run: RunLink | None) -> Overlay:
-    """Return the variants' availability over time, over the faults of the first variant's run."""
-    columns = [column for column in document["columns"] if column["availability_over_time"]]
-    last_points = [column["availability_over_time"][-1] for column in columns]
-    end_s = max((time_s for time_s, _share in last_points), default=1)
-    scale = Scale(to_ns(end_s))
+def _timelines(document: CompareDocument) -> Timelines:
+    columns, window_ns = document["columns"], to_ns(document["window_s"])
+    every_series = [series for column in columns for series in column["over_time"]]
+    scale = Scale(window_ns * max((len(series["values"]) for series in every_series), default=1))
 
-    curves = [_curve(column, scale) for column in columns]
-    ticks = [(_y(percent / 100), f"{percent} %") for percent in (0, 25, 50, 75, 100)]
-    faults = fault_bands(first_run.phases, scale) if first_run else []
+    def strip_of(series: Series, column: int) -> Strip:
+        # The same anomaly has the same scale in all variants.
+        values = [value or 0 for other in every_series if other["name"] == series["name"] for value in other["values"]]
+        spans = _spans(series, window_ns, scale, highest=max(values) if series["kind"] == "anomaly" else 1)
+        return Strip(series["kind"], printable(series["name"]), list(spans), _total(series, column, document))
 
-    note = "Each line is the mean of all seeds."
-    if first_run and faults:
-        kinds = ", ".join(dict.fromkeys(band.kind for band in faults))
-        note += f" Shaded: the faults of the first variant with {first_run.text} ({kinds})."
-    return Overlay("Availability over time", curves, scale, ticks, faults, note)
+    anomalies = dict.fromkeys(series["name"] for series in every_series if series["kind"] == "anomaly")
+    rows = []
+    for number, column in enumerate(columns):
+        # An empty strip shows that a variant is free of another's anomaly.
+        own = {series["name"] for series in column["over_time"]}
+        empty = [Series(kind="anomaly", name=name, values=[]) for name in anomalies if name not in own]
+        if own:
+            rows.append((_variant_label(column), [strip_of(series, number) for series in column["over_time"] + empty]))
+    seeds = document["seeds"]
+    note = f"The strips show the mean of {seeds} seeds, and the numbers their median." if seeds > 1 else ""
+    if "lost writes" in anomalies:
+        note += " A lost write is drawn at the time when it was acknowledged."
+    return Timelines("What clients saw over time", rows, scale, note)
 
 
-def _curve(column: ColumnSummary, scale: Scale) -> Curve:
-    points = []
-    for time_s, share in column["availability_over_time"]:
-        x = scale.x(to_ns(time_s))
-        points.append(f"{x} {_y(share)}")
-    path = "M" + "L".join(points)  # Move to the first point, and draw a line to each of the others.
-    return Curve(_variant_label(column), path, _has_failed(column))
+def _spans(series: Series, window_ns: int, scale: Scale, highest: float) -> Iterator[AvailabilitySpan]:
+    """Join neighbouring windows with the same value."""
+    end_ns = 0
+    for value, windows in groupby(series["values"]):
+        start_ns, end_ns = end_ns, end_ns + window_ns * len(list(windows))
+        if value is None or (value == 0 and series["kind"] != "availability"):
+            continue
+        amounts = {
+            "availability": format_metric(value, "share"),
+            "fault": f"active in {value:.0%} of the seeds",
+            "anomaly": format_compared(value * NS_PER_S / window_ns, "1/s"),
+        }
+        text = f"{amounts[series['kind']]} from {time_text(start_ns)} to {time_text(end_ns)}"
+        left, right = scale.x(start_ns), scale.x(end_ns)
+        yield AvailabilitySpan(left, round(right - left, 2), value / highest, text)
+
+
+def _total(series: Series, column: int, document: CompareDocument) -> str:
+    """Return the median that sums a series up."""
+    values = {(one["metric"], one["phase"], *one["slice"]): one for one in document["metrics"]}
+    for name, key, words in TOTALS:
+        if name == series["name"] and key in values and (value := values[key]["values"][column]):
+            median = format_compared(value["median"], values[key]["unit"])
+            return join_nonempty(" ", "at least" if value["at_least"] else "", median, words)
+    return "" if series["kind"] == "fault" else "not measured"
 
 
 def _y(share: float) -> float:
@@ -176,11 +220,11 @@ def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[
 
 
 def _varied_number(columns: Sequence[ColumnSummary]) -> int | None:
-    """Return the position in the labels of the number that has the most values, or None if no number was varied."""
+    """Return the position in the labels of the number that has the most values, or None if none has three."""
     counts = {}
     for position, parts in enumerate(zip(*(column["label"] for column in columns), strict=True)):
         numbers = {compare_answer.number_of(part) for part in parts}
-        if None not in numbers and len(numbers) > 1:
+        if None not in numbers and len(numbers) > 2:
             counts[position] = len(numbers)
     return max(counts, key=counts.__getitem__, default=None)
 
@@ -224,9 +268,9 @@ def _x_axis(parts: Sequence[LabelPart]) -> tuple[str, dict[str, float]]:
 
 def _curve_through(points: Sequence[Point], label: str) -> Curve:
     if not points:
-        return Curve(f"{label} (not measured)", "", has_failed=False)
+        return Curve(f"{label} (not measured)", "")
     path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
-    return Curve(label, path, has_failed=False, points=points)
+    return Curve(label, path, points=points)
 
 
 def _round_values(metric: ComparedMetric) -> list[float]:

@@ -3,7 +3,7 @@
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.
 
-A page is a `Header` and a list of parts: a `Table`, a `BarChart`, a `LineChart`, or an `Overlay` of curves.
+A page is a `Header` and a list of parts: a `Table`, a `BarChart`, a `LineChart`, or `Timelines`.
 templates/search.html.j2 draws each part according to its `kind`. A part without rows is left out, and one with
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
@@ -17,9 +17,8 @@ from urllib.parse import quote
 
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.phases import Phases
 from chaosctl.reports.html.page import render, render_template, tone_of
-from chaosctl.reports.html.plots import Band, Scale
+from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.searches import Headline
 
 MAX_ROWS = 300
@@ -37,6 +36,7 @@ class Header:
     lines: list[str]
     tested: str = ""
     """The line that names the system under test, if there is one."""
+    remarks: Sequence[str] = ()
 
     @property
     def tone(self) -> str:
@@ -58,11 +58,10 @@ class Table:
 
 @dataclass(frozen=True)
 class RunLink:
-    """A link to the page of a single run, and that run's phases."""
+    """A link to the page of a single run."""
 
     text: str
     href: str
-    phases: Phases
 
 
 @dataclass(frozen=True)
@@ -119,17 +118,25 @@ class Point:
 
 
 @dataclass(frozen=True)
-class Overlay:
-    """The curves of all variants on the same axes. `ticks` are (y, label)."""
+class Timelines:
+    """The strips of each variant below its label, all over one time axis."""
 
     title: str
-    rows: Sequence["Curve"]
+    rows: Sequence[tuple[str, Sequence["Strip"]]]
     scale: Scale
-    ticks: Sequence[tuple[float, str]]
-    bands: Sequence[Band]
     note: str
-    kind: Literal["overlay"] = "overlay"
+    kind: Literal["timelines"] = "timelines"
     is_folded: bool = False
+
+
+@dataclass(frozen=True)
+class Strip:
+    """A `Series` of a comparison. The `share` of each span is its height, and `total` stands beside them."""
+
+    kind: str
+    name: str
+    spans: Sequence[AvailabilitySpan]
+    total: str
 
 
 @dataclass(frozen=True)
@@ -138,12 +145,11 @@ class Curve:
 
     label: str
     path: str
-    has_failed: bool
     points: Sequence[Point] = ()
 
 
 def render_search_page(
-    search_name: str, header: Header, parts: list[BarChart | LineChart | Table | Overlay], failed: Sequence[str] = ()
+    search_name: str, header: Header, parts: list[BarChart | LineChart | Table | Timelines], failed: Sequence[str] = ()
 ) -> str:
     """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]
@@ -157,7 +163,7 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
     run = read_run(run_folder)
     write_text(run_folder / HTML_REPORT_FILE, render(run))
     href = quote(os.path.relpath(run_folder / HTML_REPORT_FILE, linked_from))
-    return RunLink(f"seed {run.metadata['seed']}", href, Phases.of(run.recording))
+    return RunLink(f"seed {run.metadata['seed']}", href)
 
 
 def count_bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:

@@ -1,6 +1,8 @@
-"""The sentences with which a comparison begins: its largest differences that chance does not explain.
+"""The sentences with which a comparison begins: its largest difference that chance does not explain, and its price.
 
-    With hot = 1, tcc has 3.9 times the throughput of two-phase-commit (487 against 125 per second).
+    eventual, which failed the linearizable check, lost 46 acknowledged writes, and multi-paxos none (medians of 9
+    seeds). In return, eventual answered 100 % of the operations on the minority side during faults, and
+    multi-paxos none.
 
 `search/compare/differences.py` finds the differences. This module chooses among them, and words them.
 """
@@ -11,6 +13,7 @@ from contextlib import suppress
 from itertools import combinations
 from typing import NamedTuple
 
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
     ColumnValue,
@@ -18,27 +21,56 @@ from chaosctl.analysis.history.files.search_documents import (
     CompareDocument,
     Difference,
     LabelPart,
+    label_text,
 )
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
 from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
 from chaosctl.reports.searches import CLIENT_METRICS
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4
-"""Metrics that get a sentence, besides those that the user names."""
+"""Metrics that get a chart, besides those that the user names."""
 
-MAX_FAILED_VARIANTS = 3
+MAX_NAMES = 3
+"""Failed variants, or failed checks, that one sentence names."""
 
 LATENCIES = {"latency-p50", "latency-p95", "latency-p99", "latency-max"}
-"""They rise together, so they share one sentence."""
+"""They rise together, so they share one chart."""
 
 SMALL_VALUES = {"s": 0.1, "ms": 10}
 """By unit, and otherwise 1. They rank low: a recovery of 2 ms instead of 0 is infinitely longer, but no news."""
 
 WHY_UNCLEAR = "Any difference is tiny, or may be chance."
 
-MIN_FACTOR = 1.5
-"""A smaller ratio is worded without a factor."""
+MIN_PRICE = 0.3
+"""A disadvantage with a smaller `_size` is left to the table."""
+
+WORDINGS = {
+    "availability": ("answered {} of the operations", "{}"),
+    "throughput": ("completed {} operations per second", "{}"),
+    "latency-p50": ("had a median latency of {}", "of {}"),
+    "latency-p95": ("had a p95 latency of {}", "of {}"),
+    "latency-p99": ("had a p99 latency of {}", "of {}"),
+    "longest-unavailability": ("had an outage of {}", "of {}"),
+    "takeover-time": ("needed {} for the takeover", "{}"),
+    "detect-time": ("suspected its leader after {}", "after {}"),
+    "recovery-time": ("recovered in {}", "in {}"),
+    "convergence-time": ("took {} to make its slowest write visible everywhere", "{}"),
+    "in-doubt-time": ("left a participant in doubt for {}", "for {}"),
+    "dual-leader-time": ("had several leaders for {}", "for {}"),
+    "lost-writes": ("lost {} acknowledged write{s}", "{}"),
+    "conflicting-writes": ("acknowledged {} conflicting write{s}", "{}"),
+    "stale-reads": ("returned stale data in {} of its reads", "in {}"),
+    "abort-rate": ("aborted {} of its transactions", "{}"),
+    "elections": ("had {} successful election{s}", "{}"),
+    "tasks-recovered": ("had to recover {} task{s} from its workers", "{}"),
+    "messages-per-operation": ("sent {} message{s} per operation", "{}"),
+    "syncs-per-operation": ("needed {} disk sync{s} per operation", "{}"),
+    "messages-per-election": ("sent {} message{s} per election", "{}"),
+}
+"""By metric, what the first variant did, and the short form for the second. Other metrics appear by their names."""
 
 
 class Side(NamedTuple):
@@ -69,22 +101,39 @@ class Contrast(NamedTuple):
         setting = [ours for ours, theirs in parts if ours == theirs]
         return cls(metric, Side(names[0], higher, high), Side(names[1], lower, low), setting)
 
+    def sides_from(self, name: LabelPart) -> tuple[Side, Side]:
+        """Return both sides, first the one with this name."""
+        return (self.higher, self.lower) if self.higher.name == name else (self.lower, self.higher)
+
+    @property
+    def winner(self) -> LabelPart | None:
+        """The name of the better side. None if the metric has no better direction."""
+        return {"higher": self.higher.name, "lower": self.lower.name}.get(self.metric["better"])
+
 
 def sentences(document: CompareDocument) -> list[str]:
-    """Return the answer: the metrics that the user named, the variants that failed, and the largest differences."""
+    """Return the answer, usually in two sentences. It covers each metric that the user named, and each failure."""
     if document["is_interrupted"]:
         return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:
         return []
     contrasts, named = main_contrasts(document), document["named_metrics"]
     too_few = _too_few_seeds(document)
+    narrator = _Narrator(document["seeds"])
     lines: list[str] = []
     for name in named:
-        about_it = [_sentence(one, document["seeds"]) for one in contrasts if one.metric["metric"] == name]
-        lines += about_it or _without_difference(name, document, has_enough_seeds=not too_few)
-    lines += _failures(document["columns"])
-    lines += [_sentence(one, document["seeds"]) for one in contrasts if one.metric["metric"] not in named]
-    if too_few or not contrasts:
+        largest = next((one for one in contrasts if one.metric["metric"] == name), None)
+        if largest is None:
+            lines += _without_difference(name, document, has_enough_seeds=not too_few)
+        else:
+            lines += narrator.tell(largest, _counterpart(largest, document) if len(named) == 1 else None)
+    if contrasts and contrasts[0].metric["metric"] not in named:
+        first, second = contrasts[0], _counterpart(contrasts[0], document)
+        if second and second.metric["metric"] == "lost-writes":  # Lost data matters more than what it has bought.
+            first, second = second, first
+        lines += narrator.tell(first, second)
+    lines += narrator.other_failures(document["columns"])
+    if too_few or not (contrasts or named):
         lines.append(too_few or f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
     return [printable(line) for line in lines]
 
@@ -105,6 +154,8 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
         swapped = (largest.lower.name, largest.higher.name)
         opposites = [other for other in others if (other.higher.name, other.lower.name) == swapped]
         chosen += [largest, *opposites[:1]]
+    if chosen and (second := _counterpart(chosen[0], document)) and second not in chosen:
+        chosen.append(second)  # The answer quotes it.
     return chosen
 
 
@@ -126,50 +177,138 @@ def _size(contrast: Contrast, highlight: Sequence[str]) -> float:
     return weight * (high - low) / scale
 
 
-def _sentence(contrast: Contrast, seeds: int) -> str:
-    metric, higher, lower, setting = contrast
-    name, unit = metric["metric"], metric["unit"]
-    high, low = higher.value["median"], lower.value["median"]
-    if unit != "share" and low > 0 and high / low >= MIN_FACTOR and not lower.value["at_least"]:
-        factor = f"{high / low:,.{1 if high < 10 * low else 0}f}"
-        relation = f"{'at least ' if higher.value['at_least'] else ''}{factor} times the {name} of"
-    else:
-        relation = f"higher {name} than"
+def _counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
+    """Return the difference between the same two variants that adds most to the first one.
 
-    phase = "" if metric["phase"] == "all" else PHASE_LABELS[metric["phase"]]
-    scope = join_nonempty(", ", phase, *(SLICE_LABELS.get(part, part) for part in metric["slice"]))
-    numbers = f"{_value_text(higher, metric, seeds)} against {_value_text(lower, metric, seeds)}"
-    numbers = numbers.replace(" 1/s", "", 1).replace("1/s", "per second")
-    claim = join_nonempty(" ", _side_text(higher), "has", relation, _side_text(lower), scope, f"({numbers}).")
-    return f"With {_label_text(setting)}, {claim}" if setting else claim
+    That is the opposite result in another setting or phase, or else the price that the winner pays, or else the setting
+    with the smallest gap, or else the next largest difference.
+    """
+    names, highlight = (first.higher.name, first.lower.name), document["highlight"]
+    contrasts = (Contrast.of(difference, document) for difference in document["differences"])
+    others = [one for one in contrasts if one != first and one.higher.name in names and one.lower.name in names]
+    others.sort(key=lambda one: -_size(one, highlight))
 
-
-def _value_text(side: Side, metric: ComparedMetric, seeds: int) -> str:
-    value = side.value
-    whole = f" {OF_CLIENT_TIME}" if metric["metric"] == "availability" and side.column["is_closed_loop"] else ""
-    bound = "at least " if value["at_least"] else ""
-    coverage = f" in {value['seeds']} of {seeds} seeds" if value["seeds"] < seeds else ""
-    return bound + format_compared(value["median"], metric["unit"]) + whole + coverage
+    topic = LATENCIES if first.metric["metric"] in LATENCIES else {first.metric["metric"]}
+    opposites = [one for one in others if one.metric["metric"] in topic and one.higher.name == first.lower.name]
+    other_settings = [one for one in reversed(others) if one.metric == first.metric]
+    other_metrics = [one for one in others if one.setting == first.setting and one.metric["metric"] not in topic]
+    prices = [one for one in other_metrics if _is_trade_off(first, one) and _size(one, highlight) >= MIN_PRICE]
+    prices.sort(key=lambda one: one.metric["metric"] != "lost-writes")
+    other_metrics.sort(key=lambda one: one.metric["metric"] != "availability")
+    return next(iter(opposites + prices + other_settings + other_metrics), None)
 
 
-def _side_text(side: Side) -> str:
-    """A system that loses data often has the best numbers, so its name never stands without its failure."""
-    return _label_text([side.name]) + (" (failed)" if "fail" in side.column["verdicts"] else "")
+def _is_trade_off(one: Contrast, other: Contrast) -> bool:
+    return bool(one.winner and other.winner) and one.winner != other.winner
+
+
+class _Narrator:
+    """Words differences. A system that loses data often has the best numbers, so it is introduced with its failure."""
+
+    def __init__(self, seeds: int) -> None:
+        self._seeds = seeds
+        self._introduced: list[ColumnSummary] = []
+
+    def tell(self, first: Contrast, second: Contrast | None) -> Iterator[str]:
+        """Yield a sentence for each difference. Both sentences have the same subject."""
+        subject = first.higher.name
+        opening = f"With {_label_text(first.setting)}, " if first.setting else ""
+        basis = "" if self._introduced else f" (medians of {self._seeds} seeds)"
+        yield f"{opening}{self._claim(first, subject)}{basis}."
+        if second is None:
+            return
+        if second.setting != first.setting:
+            opening = f"With {_label_text(second.setting)}, "
+        elif _is_trade_off(first, second):
+            opening = "In return, " if second.winner == subject else "But "
+        else:
+            opening = ""
+        yield f"{opening}{self._claim(second, subject)}."
+
+    def other_failures(self, columns: Sequence[ColumnSummary]) -> Iterator[str]:
+        """Yield one sentence about the failed variants that no other sentence has named."""
+        failed = [column for column in columns if "fail" in column["verdicts"] and column not in self._introduced]
+        labels = [column["label"] for column in failed]
+        names = [join_nonempty(" with ", _label_text(label[:1]), _label_text(label[1:])) for label in labels]
+        failures = {_failure_text(column) for column in failed}
+        if failed:
+            yield f"{_listed(names)} {failures.pop() if len(failures) == 1 else 'failed'}."
+
+    def _claim(self, contrast: Contrast, subject: LabelPart) -> str:
+        metric = contrast.metric
+        name = metric["metric"]
+        one, other = contrast.sides_from(subject)
+        value, other_value = self._value_text(one, metric), self._value_text(other, metric)
+        if name not in WORDINGS:
+            what = join_nonempty(" ", name, _scope_text(metric))
+            first = self._name(one).removesuffix(",")
+            return f"{what} was {value} for {first}, and {other_value} for {self._name(other).removesuffix(',')}"
+
+        wording, short_wording = _wordings(name, one)
+        first, second = self._name(one), self._name(other)
+        if _wordings(name, other)[0] != wording or second.endswith(","):  # After a clause, the verb must come again.
+            short_wording = _wordings(name, other)[0]
+        elif other.value["max"] == 0 and other_value in ("0", "0 %"):
+            other_value = "none"
+        elif 0 < 2 * other.value["median"] < one.value["median"]:
+            other_value = f"only {other_value}"
+        deed = wording.format(value, s=plural(one.value["median"], ""))
+        other_deed = short_wording.format(other_value, s=plural(other.value["median"], ""))
+        return f"{first} {join_nonempty(' ', deed, _scope_text(metric))}, and {second} {other_deed}"
+
+    def _value_text(self, side: Side, metric: ComparedMetric) -> str:
+        value = side.value
+        unit = "" if metric["metric"] == "throughput" else metric["unit"]  # Its wording has the unit.
+        bound = "at least " if value["at_least"] else ""
+        coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
+        return bound + format_compared(value["median"], unit) + coverage
+
+    def _name(self, side: Side) -> str:
+        name = _label_text([side.name])
+        if side.column in self._introduced:
+            return name
+        self._introduced.append(side.column)
+        return f"{name}, which {_failure_text(side.column)}," if "fail" in side.column["verdicts"] else name
+
+
+def _wordings(metric: str, side: Side) -> tuple[str, str]:
+    if metric == "availability" and side.column["is_closed_loop"]:
+        return f"was available for {{}} {OF_CLIENT_TIME}", "for {}"
+    return WORDINGS[metric]
+
+
+def _scope_text(metric: ComparedMetric) -> str:
+    """Return "on the minority side" or "in region eu during faults"."""
+    words = []
+    for part in metric["slice"]:
+        if part in SIDES:
+            words.append(f"on the {SLICE_LABELS[part]}")
+        else:
+            words.append(f"in {part}" if part.startswith(REGION_PREFIX) else f"({SLICE_LABELS.get(part, part)})")
+    if metric["phase"] != "all":
+        words.append(PHASE_LABELS[metric["phase"]])
+    return " ".join(words)
 
 
 def _label_text(label: Sequence[LabelPart]) -> str:
-    return " and ".join(join_nonempty(" = ", part["key"], part["value"].strip('"')) for part in label)
+    """Return "tcc and hot=1". The name of a pattern needs no key."""
+    texts = (part["value"] if part["key"] == "pattern" else label_text([part]) for part in label)
+    return " and ".join(texts).replace('"', "")
 
 
-def _failures(columns: Sequence[ColumnSummary]) -> Iterator[str]:
-    failed = [column for column in columns if "fail" in column["verdicts"]]
-    for column in failed[:MAX_FAILED_VARIANTS]:
-        name = join_nonempty(" with ", _label_text(column["label"][:1]), _label_text(column["label"][1:]))
-        seeds = sum(column["verdicts"].values())
-        failure = f"{name} failed in {column['verdicts']['fail']} of {seeds} {plural(seeds, 'seed')}"
-        yield join_nonempty(": ", failure, ", ".join(column["violated"])) + "."
-    if others := failed[MAX_FAILED_VARIANTS:]:
-        yield f"{len(others)} more {plural(len(others), 'variant')} failed."
+def _failure_text(column: ColumnSummary) -> str:
+    """Return "failed the linearizable check", and in how many seeds unless in all."""
+    failed, seeds = column["verdicts"]["fail"], sum(column["verdicts"].values())
+    always = [name for name, count in column["violated"].items() if count == failed]
+    checks = [name for name in always if name not in METRICS]
+    names, noun = (checks, "check") if checks else (always, "threshold")
+    what = f"the {_listed(names)} {plural(len(names), noun)}" if names else ""
+    return join_nonempty(" ", "failed", what, f"in {failed} of {seeds} seeds" if failed < seeds else "")
+
+
+def _listed(names: Sequence[str]) -> str:
+    *others, last = names if len(names) <= MAX_NAMES else [*names[:MAX_NAMES], f"{len(names) - MAX_NAMES} more"]
+    return join_nonempty(" and ", ", ".join(others), last)
 
 
 def _without_difference(name: str, document: CompareDocument, *, has_enough_seeds: bool) -> Iterator[str]:

@@ -30,8 +30,10 @@ from chaosctl.analysis.history.files.search_documents import (
     ComparedMetric,
     CompareDocument,
     LabelPart,
+    Series,
     label_text,
 )
+from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.formatting import (
@@ -45,9 +47,12 @@ from chaosctl.reports.formatting import (
 )
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
 from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.terminal import timeline
+from chaosctl.reports.terminal.parts import wrap_text
 from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
+from chaosctl.support.units import to_ns
 
 VERDICT_AND_LABEL = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
@@ -101,8 +106,11 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     table = list(table_rows(document, symbols, details=details))
     labels = [column["label"] for column in document["columns"]]
     wrapper = TextWrapper(width, subsequent_indent="  ", break_on_hyphens=False)
-    answer = [line for sentence in compare_answer.sentences(document) for line in wrapper.wrap(sentence)]
-    lines = _opening(document, str(headline(document, symbols)), answer)
+    answer = [wrap_text(sentence, width) for sentence in compare_answer.sentences(document)]
+    lines = _opening(document, wrapper.fill(str(headline(document, symbols))), answer)
+    lines += _timeline_lines(document, symbols, width)
+    if meanings := label_meanings(document):
+        lines += ["", *map(wrapper.fill, meanings)]
     lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
     lines.append("")
@@ -147,6 +155,16 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
     subject = f"{experiments}; {seeds}, {printable(document['runtime'])}{slower}"
     return Headline(verdict, f"{symbols.verdicts[verdict]} {label}", subject)
+
+
+def label_meanings(document: CompareDocument) -> list[str]:
+    """Return a line for each option or experiment in the labels, which says what it is."""
+    return [printable(f"{name}: {meaning}") for name, meaning in document.get("label_meanings", {}).items()]
+
+
+def has_faults(document: CompareDocument) -> bool:
+    """Return whether any variant had a fault. If none had, a picture over time says little."""
+    return any(series["kind"] == "fault" for column in document["columns"] for series in column["over_time"])
 
 
 def _opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
@@ -228,8 +246,8 @@ def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) 
 def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
     """Yield a metric's total in its main phase. Availability also has each side and region, the median each region."""
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
-    has_faults = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
-    phase = "faults" if has_faults and metric in METRICS_DURING_FAULTS else "all"
+    has_fault_phase = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
+    phase = "faults" if has_fault_phase and metric in METRICS_DURING_FAULTS else "all"
     for metric_slice in candidates:
         is_total = not metric_slice["slice"]
         is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
@@ -367,6 +385,42 @@ def _format_signed(number: float) -> str:
 
 
 # The layout in a terminal.
+
+MAX_TIMELINE_ROWS = 14
+
+
+def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> list[str]:
+    """Return the variants over one time axis, or nothing if they do not fit the first screen."""
+    columns = document["columns"]
+    rows_by_column = [[(one["name"], _signs(one, symbols)) for one in column["over_time"]] for column in columns]
+    every_series = [series for column in columns for series in column["over_time"]]
+    faults = {series["name"] for series in every_series if series["kind"] == "fault"}
+    shared = [row for row in rows_by_column[0] if row[0] in faults and all(row in own for own in rows_by_column)]
+    rows = list(shared)
+    for column, own in zip(columns, rows_by_column, strict=True):
+        availability = dict(own).get("availability", "")
+        if len(availability.replace(" ", "")) < MIN_CHART_OPERATIONS:
+            return []
+        rows.append((label_text(column["label"]), availability))
+        rows += [(f"  {name}", signs) for name, signs in own if name != "availability" and (name, signs) not in shared]
+
+    label_width = max(len(printable(label)) for label, _ in rows) + 2
+    windows = max(len(series["values"]) for series in every_series)
+    if not faults or len(rows) > MAX_TIMELINE_ROWS or label_width + windows > width:
+        return []
+    lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
+    axis = timeline.ticks(timeline.Axis(windows, windows * to_ns(document["window_s"])))
+    key = f"Operations over time: {symbols.levels[-1]} all answered  {symbols.outage} none answered"
+    if any(series["kind"] == "anomaly" for series in every_series):
+        key += "  x seen in some seed"
+    return ["", key, *lines, " " * label_width + axis]
+
+
+def _signs(series: Series, symbols: Symbols) -> str:
+    if series["kind"] == "availability":
+        return "".join(" " if share is None else symbols.level(share) for share in series["values"])
+    sign = "=" if series["kind"] == "fault" else "x"
+    return "".join(sign if value else " " for value in series["values"]).rstrip()
 
 
 def _table_lines(

@@ -78,7 +78,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
         rows.append(Row(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
     for label, occurrences in faults:
         rows.append(Row(label, _fault_bar(occurrences, axis, symbols), kind="fault"))
-    rows.append(Row("", _ticks(axis), kind="axis"))
+    rows.append(Row("", ticks(axis), kind="axis"))
 
     return [Row(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows if row.signs.strip()]
 
@@ -110,7 +110,7 @@ def _fault_bar(occurrences: list[FaultPeriod], axis: Axis, symbols: Symbols) -> 
     return "".join(symbols.fault if column in active else " " for column in range(axis.columns))
 
 
-def _ticks(axis: Axis) -> str:
+def ticks(axis: Axis) -> str:
     """Label the axis in seconds, with the smallest round step that leaves MIN_TICK_COLUMNS between two labels."""
     signs = [" "] * axis.columns
     for time_ns, text in time_ticks(axis.end_ns, axis.columns // MIN_TICK_COLUMNS):

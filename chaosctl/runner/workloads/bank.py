@@ -81,7 +81,7 @@ class BankOptions(Options, frozen=True):
     accounts: Annotated[int, msgspec.Meta(ge=2)] = 10
     """Number of accounts. Default: as many as the pattern has."""
     hot: Share = 0.0
-    """Share of transfers between a0 and a1, which compete."""
+    """Share of transfers that compete for the same two accounts, a0 and a1."""
     audits: Share = 0.1
     """Share of audits."""
     most: Count = 20

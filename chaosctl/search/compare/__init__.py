@@ -22,7 +22,6 @@ from typing import NamedTuple, Self
 
 from chaosctl.analysis.history.files.folder import create_run_folder
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
-from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
@@ -32,14 +31,12 @@ from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import slowdown_to_repeat
 from chaosctl.search.compare.columns import variants_text
+from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.support.errors import ChaosctlError, ExitCode, RunError, naming_errors, require_real_processes
 from chaosctl.support.text import safe_name
-
-AVAILABILITY_WINDOWS = 80
-"""How many equal periods a run is divided into, for the chart of its availability over time."""
 
 
 @dataclass(frozen=True)
@@ -59,8 +56,7 @@ class ColumnResult(SeedResult, kw_only=True):
 
     checked: tuple[str, ...] = ()
     """The checks and thresholds that passed or failed, and so were not unknown."""
-    windows: tuple[Window, ...] = ()
-    """The availability over time."""
+    timeline: Timeline | None = None
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:
@@ -68,7 +64,7 @@ class ColumnResult(SeedResult, kw_only=True):
         checks = [name for name, check in run.verdict.checks.items() if check.result != "unknown"]
         thresholds = [threshold.metric for threshold in run.verdict.thresholds if threshold.result != "unknown"]
         result.checked = (*checks, *thresholds)
-        result.windows = tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS))
+        result.timeline = Timeline.of(run, result.metrics)
         return result
 
 

@@ -9,9 +9,8 @@ Only failed checks, missed thresholds and availability then decide the exit code
 always differ by chance.
 """
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from statistics import fmean, median
+from collections.abc import Mapping, Sequence
+from statistics import median
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.analysis.history.files.measurements import MetricKey
@@ -25,8 +24,9 @@ from chaosctl.analysis.history.files.search_documents import (
 )
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.analysis.metrics import load, position_in_reports
-from chaosctl.search.compare import AVAILABILITY_WINDOWS, Column, ColumnResult, Comparison
+from chaosctl.search.compare import Column, ColumnResult, Comparison
 from chaosctl.search.compare.differences import Values, find_differences
+from chaosctl.search.compare.over_time import Timeline, mean_series, window_length_ns
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, bootstrap_interval, is_significantly_higher
 from chaosctl.support.errors import ExitCode
@@ -38,6 +38,8 @@ def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> Co
     metrics = _compare_metrics(comparison.columns)
     differences, seeds_needed = find_differences(comparison.columns, metrics, named_metrics)
     finished = max(len(column.results) + len(column.job_failures) for column in comparison.columns)
+    end_ns = max((run.end_ns for column in comparison.columns for run in _timelines(column)), default=0)
+    window_ns = window_length_ns(end_ns)
     return {
         "schema": SCHEMA_VERSION,
         "runtime": comparison.runtime,
@@ -46,7 +48,8 @@ def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> Co
         "seeds": finished if comparison.is_interrupted else len(comparison.seeds),
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
-        "columns": [_summarize_column(column) for column in comparison.columns],
+        "window_s": window_ns / NS_PER_S,
+        "columns": [_summarize_column(column, window_ns) for column in comparison.columns],
         "metrics": metrics,
         "highlight": sorted({name for column in comparison.columns for name in column.experiment.highlight}),
         "named_metrics": list(dict.fromkeys(named_metrics)),
@@ -89,7 +92,7 @@ def _is_overall_availability(metric: ComparedMetric) -> bool:
     return metric["metric"] == "availability" and metric["phase"] == ALL and not metric["slice"]
 
 
-def _summarize_column(column: Column) -> ColumnSummary:
+def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
     sweep = column.as_sweep()
     results_by_verdict = {}
     for verdict in ("pass", "fail", "unknown", RUN_ERROR_VERDICT):
@@ -109,7 +112,7 @@ def _summarize_column(column: Column) -> ColumnSummary:
         "violated": {check: sum(check in result.violated for result in sweep.results) for check in violated},
         "checked": sorted({check for result in column.results.values() for check in result.checked}),
         "disturbed": sum(result.is_disturbed for result in column.results.values()),
-        "availability_over_time": _mean_availability(column.results.values()),
+        "over_time": list(mean_series(_timelines(column), window_ns)),
         "why": {
             verdict: {"seed": results[0].seed, "why": results[0].why} for verdict, results in results_by_verdict.items()
         },
@@ -128,22 +131,8 @@ def _compare_metrics(columns: Sequence[Column]) -> list[ComparedMetric]:
     return [compared[name] for name in sorted(compared, key=_display_order)]
 
 
-def _mean_availability(results: Iterable[ColumnResult]) -> list[tuple[float, float]]:
-    """Return (time in s, mean of the seeds). A median would hide outages that come at another time with each seed."""
-    # Runs may differ in length, so their windows are sorted into buckets that span the longest run.
-    windows = [window for result in results for window in result.windows]
-    bucket_ns = max((window.end_ns for window in windows), default=1) / AVAILABILITY_WINDOWS
-    buckets: defaultdict[int, list[float]] = defaultdict(list)
-    for window in windows:
-        if window.share is not None:
-            middle_ns = (window.start_ns + window.end_ns) / 2
-            buckets[int(middle_ns / bucket_ns)].append(window.share)
-
-    points = []
-    for number, shares in sorted(buckets.items()):
-        middle_s = (number + 0.5) * bucket_ns / NS_PER_S
-        points.append((round(middle_s, 6), round(fmean(shares), 6)))
-    return points
+def _timelines(column: Column) -> list[Timeline]:
+    return [result.timeline for _seed, result in sorted(column.results.items()) if result.timeline]
 
 
 def _display_order(name: str) -> tuple[int, str, int, str]:

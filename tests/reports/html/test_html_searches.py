@@ -38,11 +38,11 @@ def open_page_of(browser, tmp_path):
 
 
 def test_comparison_has_table_and_plots(open_page_of):
-    browser = open_page_of("compare", "--vary", "system.nodes=3,5", "--seeds", "6")
+    browser = open_page_of("compare", "--vary", "system.nodes=3,5,1", "--seeds", "6")
     heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section > .wide thead th")]
-    assert len(heads) == 3
+    assert len(heads) == 4
     assert heads[2] == "nodes=5 ✗ failed"
-    assert len(browser.find_elements(By.CSS_SELECTOR, "#overlay .curve")) == 2
+    assert len(browser.find_elements(By.CSS_SELECTOR, "#timelines svg:has(.available)")) == 3
     assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
 
     browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()

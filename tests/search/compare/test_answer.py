@@ -10,7 +10,7 @@ from chaosctl.reports.symbols import ASCII
 from chaosctl.search.compare.document import as_document
 from tests.search.compare.test_compare import comparison_of, label, make_result
 
-ANSWER = "With hot = 1, tcc has 3.9 times the throughput of xa (487 against 125 per second)."
+ANSWER = "With hot=1, tcc completed 487 operations per second, and xa only 125"
 
 
 def column_of(seeds=10, **arguments):
@@ -37,26 +37,25 @@ def test_every_format_begins_with_the_largest_difference():
 
 
 def test_a_setting_with_another_winner_is_named():
-    assert sentences(contention())[1].startswith("With hot = 8, xa has 2.0 times the throughput of tcc")
+    assert sentences(contention())[1:] == ["With hot=8, tcc completed 450 operations per second, and xa 900."]
 
 
 def test_named_metrics_come_first_whatever_they_show():
     document = contention(named=["elections", "availability", "lost-writes"])
-    assert sentences(document)[:4] == [
-        "With hot = 1, tcc has higher elections than xa (11 against 10).",
+    assert sentences(document) == [
+        "With hot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
         "The medians of availability do not clearly differ. Any difference is tiny, or may be chance.",
         "lost-writes was not compared: fewer than two variants measured it.",
-        ANSWER,
     ]
     page = compare_page(document, {})
     assert re.findall(r"<h2>(\w+)", page)[:3] == ["elections", "availability", "throughput"]
-    assert page.count('class="median ') == 3 * 4, "a point for each metric and variant"
+    assert page.count('class="whisker"') == 3 * 4, "a bar for each metric and variant"
 
 
 def test_too_few_seeds_are_named_with_a_number_that_suffices():
     (sentence,) = sentences(contention(seeds=3))
     assert sentence.startswith("3 seeds are too few")
-    assert sentences(contention(seeds=int(re.search(r"--seeds (\d+)", sentence)[1])))[0] == ANSWER
+    assert sentences(contention(seeds=int(re.search(r"--seeds (\d+)", sentence)[1])))[0].startswith(ANSWER)
 
 
 def test_equal_systems_show_no_difference():
@@ -81,7 +80,7 @@ def test_a_lower_bound_is_never_the_lower_value():
     for result in unended:
         result.lower_bounds = ("recovery-time/all",)
     assert not as_document(comparison_of(unended, column_of(recovery_time__all=2)))["differences"]
-    assert "at least 2.0 times" in sentences(as_document(comparison_of(unended, column_of(recovery_time__all=0.5))))[0]
+    assert "in at least 1 s" in sentences(as_document(comparison_of(unended, column_of(recovery_time__all=0.5))))[0]
 
 
 def test_a_busy_machine_makes_no_difference():
@@ -94,6 +93,25 @@ def test_a_busy_machine_makes_no_difference():
 
 def test_a_fast_variant_that_failed_is_marked():
     document = as_document(comparison_of(column_of(throughput__all=1), column_of(verdict="fail", throughput__all=2)))
-    assert sentences(document)[0] == "column-1 failed in 10 of 10 seeds."
-    assert sentences(document)[1].startswith("column-1 (failed) has 2.0 times")
+    assert sentences(document)[0].startswith("column-1, which failed, completed 2 operations")
     assert compare_page(document, {}).count('class="whisker"') == 2
+
+
+def test_a_trade_off_takes_two_sentences():
+    safe = column_of(lost_writes__all=0, availability__faults__minority=0, latency_p95__faults=500)
+    fast = column_of(lost_writes__all=46, availability__faults__minority=1, latency_p95__faults=2)
+    assert sentences(as_document(comparison_of(safe, fast))) == [
+        "column-1 lost 46 acknowledged writes, and column-0 none (medians of 10 seeds).",
+        "In return, column-1 answered 100 % of the operations on the minority side during faults, and column-0 none.",
+    ]
+
+
+def test_a_rare_loss_is_not_called_none():
+    rare = [*column_of(9, lost_writes__all=0), make_result(9, "fail", lost_writes__all=1)]
+    (sentence,) = sentences(as_document(comparison_of(rare, column_of(lost_writes__all=46))))
+    assert "column-0, which failed in 1 of 10 seeds, lost 0 " in sentence
+
+
+def test_a_failure_is_named_although_other_variants_differ_more():
+    columns = [column_of(throughput__all=rate, verdict="fail" if rate == 2 else "pass") for rate in (1, 2, 3)]
+    assert sentences(as_document(comparison_of(*columns)))[-1] == "column-1 failed."

@@ -19,6 +19,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns
 from chaosctl.search.compare.document import as_document
+from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
@@ -379,9 +380,37 @@ def test_an_outage_that_outlasts_its_fault_is_shown_whole():
 def test_availability_curve_shows_a_rare_outage():
     results = [make_result(seed) for seed in range(5)]
     for result, share in zip(results, (0.0, 1.0, 1.0, 1.0, None), strict=True):
-        result.windows = (Window(0, NS_PER_S, 1.0), Window(NS_PER_S, 2 * NS_PER_S, share))
-    (column,) = as_document(comparison_of(results))["columns"]
-    assert [share for _, share in column["availability_over_time"]] == [1.0, 0.75]
+        windows = [Window(0, NS_PER_S, 1.0), Window(NS_PER_S, 2 * NS_PER_S, share)]
+        result.timeline = Timeline(2 * NS_PER_S, {"": windows})
+    longer = make_result(0)
+    longer.timeline = Timeline(60 * NS_PER_S, {})
+    document = as_document(comparison_of(results, [longer]))
+    assert document["window_s"] == 1, "all variants have the windows of the longest"
+    assert document["columns"][0]["over_time"][0]["values"] == [1.0, 0.75]
+
+
+def test_a_varied_option_is_explained():
+    options = ["--set", "workload.clients=1", "--vary", "workload.options.hot=1", "--seeds", 1]
+    assert "hot: Share of transfers that compete" in run_compare("transfers/claim", *options).stdout
+
+
+@pytest.mark.thorough
+def test_cap_is_one_picture():
+    """The partition lasts from 1 s to 2.5 s."""
+    command = run_compare("cap/multi-paxos", "cap/eventual", "--seeds", 1, "--set", "workload.rate=60", "--json")
+    document = json.loads(command.stdout)
+    consistent, available = ({one["name"]: one["values"] for one in each["over_time"]} for each in document["columns"])
+    split = slice(round(1 / document["window_s"]), round(2.5 / document["window_s"]))
+    assert sum(consistent["partition"]) == sum(consistent["partition"][split]) == split.stop - split.start
+    assert set(consistent["minority side"][split]) - {None} == {0}
+    assert set(available["minority side"][split]) - {None} == {1}
+    lost = next(one for one in document["metrics"] if (one["metric"], one["phase"]) == ("lost-writes", "all"))
+    assert sum(available["lost writes"]) == lost["values"][1]["median"] > 0
+    assert "lost writes" not in consistent
+
+    first_screen = render(document, ASCII, 80).splitlines()[:24]
+    unserved, served = (line for line in first_screen if line.startswith("  minority side"))
+    assert ("0" in unserved, "#" in unserved, "0" in served, "#" in served) == (True, False, False, True)
 
 
 @pytest.mark.thorough

@@ -264,6 +264,16 @@ class SeedWithReason(TypedDict):
     why: str
 
 
+class Series(TypedDict):
+    """One quantity of a variant over time, as the mean of all seeds."""
+
+    kind: Literal["fault", "availability", "anomaly"]
+    name: str
+    values: list[float | None]
+    """For each window of `window_s`: the share of the seeds in which the fault was active, the availability (None if no
+    operation was due), or the number of anomalies."""
+
+
 class ColumnSummary(TypedDict):
     """The verdicts of one variant. `verdicts`, `violated` and `disturbed` count seeds."""
 
@@ -285,8 +295,7 @@ class ColumnSummary(TypedDict):
     """The names of the checks that ran."""
     disturbed: int
     """The number of seeds whose metrics a busy machine changed."""
-    availability_over_time: list[tuple[float, float]]
-    """Pairs of a time and the availability at that time, as the mean of all seeds."""
+    over_time: list[Series]
     why: dict[str, SeedWithReason]
     """For each verdict, the first seed that had it."""
     died: dict[str, str]
@@ -351,6 +360,8 @@ class CompareDocument(TypedDict):
     seeds: int
     exit_code: int
     is_interrupted: bool
+    window_s: float
+    """The time that each value in a column's `over_time` covers."""
     columns: list[ColumnSummary]
     metrics: list[ComparedMetric]
     highlight: list[str]
@@ -361,6 +372,8 @@ class CompareDocument(TypedDict):
     """Among equal variants, at most 5 % of all comparisons have any."""
     seeds_needed: int
     """With fewer seeds, not even the clearest difference can be told from chance."""
+    label_meanings: NotRequired[dict[str, str]]
+    """What the options or the experiments in the labels are."""
     answer: NotRequired[list[str]]
     """The sentences with which the report begins."""
     folder: NotRequired[str]

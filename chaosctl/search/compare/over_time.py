@@ -1,0 +1,89 @@
+"""What the clients of each variant experienced over time, as the mean of all seeds.
+
+A median would hide an outage that comes at another time with each seed. All variants share the same windows of time,
+so that reports can draw them over one axis.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from statistics import fmean
+
+import msgspec
+
+from chaosctl.analysis.history.files.search_documents import Series
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.metrics.clients import Window, availability_windows
+from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
+from chaosctl.runner.result import RunResult
+
+MAX_WINDOWS = 60
+"""With one character for each window, a series and its label fit a terminal of 80 columns."""
+
+
+class Timeline(msgspec.Struct):
+    """One run over time."""
+
+    end_ns: int
+    availability: dict[str, list[Window]]
+    """By side of a partition, and under "" for all clients."""
+    faults: dict[str, list[Span]] = {}
+    """By kind."""
+    anomalies: dict[str, list[int]] = {}
+    """When each stale read began, and when each lost write was acknowledged."""
+
+    @classmethod
+    def of(cls, run: RunResult, metrics: dict[str, float]) -> "Timeline":
+        recording = run.recording
+        phases = Phases.of(recording)
+        length_ns = window_length_ns(phases.end_ns)
+        count = math.ceil(phases.end_ns / length_ns)
+        timeline = cls(phases.end_ns, {})
+        for side in ("", *phases.named_sides):
+            timeline.availability[side] = availability_windows(recording, count, side, length_ns=length_ns)
+        for fault in phases.faults:
+            span = (fault.start_ns, max(fault.end_ns, fault.start_ns + 1))  # A fault may take no time.
+            timeline.faults.setdefault(fault.row.kind, []).append(span)
+        if metrics.get("stale-reads/all"):
+            stale = [call for call, is_stale in checked_reads(recording) if is_stale]
+            timeline.anomalies["stale reads"] = [call.invoked.time for call in stale]
+        if metrics.get("lost-writes/all"):
+            timeline.anomalies["lost writes"] = [write.time_ns for write in lost_writes(recording).writes]
+        return timeline
+
+
+def window_length_ns(end_ns: int) -> int:
+    """Return a round length, because faults begin at round times, and an outage must not seem to precede its fault."""
+    lengths_ns = (size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500))
+    return next(length_ns for length_ns in lengths_ns if end_ns <= MAX_WINDOWS * length_ns)
+
+
+def mean_series(runs: Sequence[Timeline], length_ns: int) -> Iterator[Series]:
+    """Yield the faults, the availability and the anomalies of one variant's runs, in windows of this length."""
+    end_ns = max((run.end_ns for run in runs), default=0)
+    spans = [(start_ns, start_ns + length_ns) for start_ns in range(0, end_ns, length_ns)]
+
+    for kind in dict.fromkeys(kind for run in runs for kind in run.faults):
+        active = [[any(_overlap(span, fault) for fault in run.faults.get(kind, ())) for run in runs] for span in spans]
+        yield Series(kind="fault", name=kind, values=[_mean(by_run) for by_run in active])
+
+    for side in sorted({side for run in runs for side in run.availability}):
+        windows = [window for run in runs for window in run.availability.get(side, ())]
+        shares = [((window.start_ns, window.end_ns), window.share) for window in windows if window.share is not None]
+        if shares:
+            means = [_mean([share for time, share in shares if _overlap(span, time)]) for span in spans]
+            yield Series(kind="availability", name=f"{side} side" if side else "availability", values=means)
+
+    for name in sorted({name for run in runs for name, times_ns in run.anomalies.items() if times_ns}, reverse=True):
+        times_ns = [time_ns for run in runs for time_ns in run.anomalies.get(name, ())]
+        counts = Counter(min(time_ns, end_ns - 1) // length_ns for time_ns in times_ns)
+        yield Series(kind="anomaly", name=name, values=[counts[number] / len(runs) for number in range(len(spans))])
+
+
+def _overlap(one: Span, other: Span) -> bool:
+    return one[0] < other[1] and other[0] < one[1]
+
+
+def _mean(values: Sequence[float]) -> float | None:
+    return round(fmean(values), 6) if values else None
