@@ -28,7 +28,7 @@ TOPICS = (
     Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
     Topic("TCC", "run tcc/manager-crash"),
     Topic("message transaction", "run message-transaction/producer-crash"),
-    Topic("local message table", "run outbox/sender-crash", ("outbox/",)),
+    Topic("local message table", "run outbox/resend", ("outbox/",)),
     Topic("Paxos", "run paxos/duel"),
     Topic("Paxos, roles apart", "run paxos/roles-apart"),
     Topic(

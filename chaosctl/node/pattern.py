@@ -17,6 +17,8 @@ from typing import Annotated, Any, Literal, get_args
 
 import msgspec
 
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
 from chaosctl.support.errors import BadInput
 from chaosctl.support.registry import load
@@ -135,6 +137,12 @@ class Pattern:
     """The fields of messages and events that name a transaction or a task. The ID "g/back" is a part of "g".
 
     They tie a row to its operation where no handler does: in a background task, or after a restart.
+    """
+    key_steps: Mapping[type[Message] | type[Event], str] = field(default_factory=dict)
+    """The few messages and events that the first screen of a run draws, each with about 50 characters that explain it.
+
+    A text has the form of a caption: `{Accept: "accept ballot {ballot}"}`. That of an event, or of an answer to a
+    client, follows the name of its node. A broken variant has no key steps, because its bug may make a text untrue.
     """
 
     # How it is tested.

@@ -14,7 +14,7 @@ of a partition, or one kind of operation.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
@@ -57,6 +57,8 @@ class Highlight(NamedTuple):
     note: str = ""
     scope: str = PHASE_LABELS["all"]
     """What the value covers, for the tile of a page. A line of text has room only for the note."""
+    repeats_outage: bool = False
+    """Whether it is a latency that rose only because operations got no answer."""
 
 
 def highlights_of(run: StoredRun) -> list[Highlight]:
@@ -82,6 +84,11 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
     special_lines = [*_waiting_operations(run), *_risen_latency(run), *_busiest_node(run, measured), *_regions(run)]
     return [*measured[:MAX_METRICS], *special_lines]
+
+
+def in_brief(highlights: Sequence[Highlight]) -> tuple[Highlight, ...]:
+    """Return the key metrics without what the outages in an outline already tell."""
+    return tuple(each for each in highlights if not each.repeats_outage)
 
 
 def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -179,7 +186,9 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
             note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
             is_lower_bound = measured["faults"] is not None and measured["faults"].is_lower_bound
             value = (">= " if is_lower_bound else "") + format_rounded(latencies["faults"], "ms")
-            yield Highlight(name, value, _with_warning(run, name, note), PHASE_LABELS["faults"])
+            yield Highlight(
+                name, value, _with_warning(run, name, note), PHASE_LABELS["faults"], repeats_outage=is_lower_bound
+            )
             return
 
 

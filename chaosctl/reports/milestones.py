@@ -25,6 +25,9 @@ class Milestone(NamedTuple):
     time_ns: int
     text: str
     events: tuple[str, ...]
+    nodes: tuple[str, ...]
+    name: str = ""
+    """That of its event, if it is a single one."""
 
 
 @cached_per_recording
@@ -40,7 +43,7 @@ def _choices(recording: Recording) -> Iterator[Milestone]:
             choice = words_for("", {"value": last.value}, "chooses value {value}")
             acceptors = ", ".join(sorted(event.node for event in quorum))
             text = f"ballot {'.'.join(map(str, last.ballot))} {choice} (accepted by {acceptors})"
-            yield Milestone(last.time, text, tuple(event.id for event in quorum))
+            yield Milestone(last.time, text, tuple(event.id for event in quorum), tuple(event.node for event in quorum))
 
 
 def _first_events(recording: Recording) -> Iterator[Milestone]:
@@ -52,4 +55,4 @@ def _first_events(recording: Recording) -> Iterator[Milestone]:
             work = work_id(info, first.fields)
             count = f"first of {len(rows)} times" if len(rows) > 1 else ""
             remarks = join_nonempty(", ", f"for {work}" if work else "", count)
-            yield Milestone(first.time, f"{text} ({remarks})" if remarks else text, (first.id,))
+            yield Milestone(first.time, f"{text} ({remarks})" if remarks else text, (first.id,), (first.node,), name)

@@ -122,7 +122,7 @@ def test_pattern_lists_its_triggers():
         ("message transaction", "message-transaction/producer-crash"),
         ("contention", "transfers/claim"),
         ("TCC", "tcc/manager-crash"),
-        ("local message table", "outbox/sender-crash"),
+        ("local message table", "outbox/resend"),
         ("hot standby", "leader-workers/hot-automatic"),
         ("cold standby", "leader-workers/cold-automatic"),
     ],

@@ -115,7 +115,7 @@ class Files:
         """Yield a time and a regular expression for each line that the faults must have."""
         starts = [row for row in self.faults if row["phase"] == "applied"]
         ends = {row["occurrence"]: row for row in self.faults if row["phase"] == "healed"}
-        if not starts:
+        if not starts and not any(self.milestone_patterns()):
             yield 0, "no fault starts"
         for start in starts:
             end, kind = ends[start["occurrence"]], start["kind"]
@@ -188,6 +188,11 @@ class Files:
         assert any(start <= call["due"] <= end and not call.get("is_in_time") for call in self.calls)
         return True
 
+    def check_leaders(self, time, nodes):
+        for node in nodes:
+            said = [text for at, text in self.leader_lines() if at <= time and text.startswith(f"{node} ")]
+            assert " leads" in said[-1]
+
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
         assert count == next(value["value"] for value in lost if value["phase"] == "all")
@@ -198,19 +203,17 @@ class Files:
 def check_every_line(folder):
     """Strike out each line that the files confirm. None may be missing, and none may remain."""
     files = Files(folder)
-    facts = facts_of(read_run(folder))
+    facts = [(fact.time_ns, fact.text) for fact in facts_of(read_run(folder))]
     assert [time for time, _ in facts] == sorted(time for time, _ in facts)
 
     exact = Counter(files.leader_lines() + files.loss_lines())
     assert not exact - Counter(facts)
     lines = [line for line in (Counter(facts) - exact).elements() if not files.confirms_overload(*line)]
     for time, pattern in [*files.fault_patterns(), *files.milestone_patterns()]:
-        matching = [line for line in lines if line.time_ns == time and re.search(pattern, line.text)]
+        matching = [line for line in lines if line[0] == time and re.search(pattern, line[1])]
         assert matching, f"no line at {time} has {pattern}"
         lines.remove(matching[0])
-        for node in re.findall(r"(\w+) \(leader\)", matching[0].text):
-            said = [text for at, text in files.leader_lines() if at <= time and text.startswith(f"{node} ")]
-            assert " leads" in said[-1]
+        files.check_leaders(time, re.findall(r"(\w+) \(leader\)", matching[0][1]))
 
     for time, text in lines:
         outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (\S+) (m?s))'
@@ -240,6 +243,8 @@ def check_every_line(folder):
             rows = [row for row in files.events if row["event"] == "accepted" and row["fields"] == ballot]
             assert set(match[4].split(", ")) <= {row["node"] for row in rows if row["time"] <= time}
             assert len({row["node"] for row in rows if row["time"] < time}) < files.info["quorum"]
+        elif match := re.match(r"(\S+) goes on claiming to lead beside ([^\s,]+)", text):
+            files.check_leaders(time, match.groups())
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
         else:
@@ -291,12 +296,13 @@ def test_chart_of_operations_rings_each_lost_write(simulated):
 
 
 def lines_of(run):
-    return [f"{time_ns // MS} {text}" for time_ns, text in facts_of(run)]
+    return [f"{time_ns // MS} {text}" for time_ns, text, *_ in facts_of(run)]
 
 
 def test_leader_crash_lists_successor_and_outage(store):
     builder = add_workload(RunBuilder(), outage_ms=range(1000, 1150)).event(1, "n2", "became_leader", term=1)
-    builder.fault(1000, 2000, "crash", targets=["n2"]).event(1120, "n1", "became_leader", term=2)
+    builder.fault(1000, 2000, "crash", targets=["n2"]).event(1000, "n2", "killed", role="runner", incarnation=0)
+    builder.event(1120, "n1", "became_leader", term=2)
     assert lines_of(store(builder, PASS)) == [
         "1 n2 leads (term 1)",
         "1000 n2 (leader) crashes",

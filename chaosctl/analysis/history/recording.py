@@ -111,6 +111,9 @@ class RunInfo(msgspec.Struct, frozen=True):
     """By event: see `Event.cells`."""
     milestones: tuple[str, ...] = ()
     """The names of the events with `Event.is_milestone`."""
+    key_messages: dict[str, str] = {}
+    """By message type: see `Pattern.key_steps`."""
+    key_events: dict[str, str] = {}
     work_fields: tuple[str, ...] = ()
     """See `Pattern.work_fields`."""
     records_causes: bool = False

@@ -649,6 +649,11 @@ ORDERS = Pattern(
     tolerates=CRASH_RECOVERY,
     swarm={"system.options.units": [8, 30], "system.options.expiry": ["150ms", "300ms"]},
     work_fields=("number", "order"),
+    key_steps={
+        PlaceOk: "takes an order on its own; it is {status}",
+        Reserve: "reserve a unit for order {number}",
+        Settled: "settles order {order}: it is {status}",
+    },
     options=OrdersOptions,
     settle=1.0,
     broken={

@@ -537,6 +537,10 @@ SPLIT_BRAIN = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    key_steps={
+        BookOk: "confirms entry {place} to a client: balance {balance}",
+        Discarded: "discards its diverging entries",
+    },
     options=SplitBrainOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -506,6 +506,12 @@ PAXOS = Pattern(
         "adoption",
         "learned-is-chosen",
     ),
+    key_steps={
+        Prepare: "prepare ballot {ballot}",
+        Promise: "promise {ballot}, but I have accepted value {accepted.value} in {accepted.ballot}",
+        Accept: "accept value {value} in ballot {ballot}?",
+        Refused: "refused: ballot {ballot} is outbid by {promised}",
+    },
     options=PaxosOptions,
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.paxos_broken:BROKEN"),

@@ -535,6 +535,11 @@ RAFT_ELECTION = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    key_steps={
+        ElectionStarted: "hears no leader, and starts an election",
+        RequestVote: "vote for me in term {term}?",
+        Vote: "vote {granted}",
+    },
     options=RaftOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -88,6 +88,20 @@ class Done(Message):
     """The step is on disk here."""
 
 
+class Reserved(Prepared, tag="prepared"):
+    """A node has committed its Try. Unlike a prepared node of two-phase commit, it holds no lock."""
+
+    caption = "has tried, holds no lock"
+    cells = {"own part": "tried"}
+
+
+class Confirmed(BranchCommitted, tag="committed"):
+    """A node has carried out what its Try had reserved."""
+
+    caption = "confirms"
+    cells = {"own part": "confirmed"}
+
+
 class Cancelled(Aborted, tag="aborted"):
     """A node has released what its Try had reserved."""
 
@@ -256,7 +270,7 @@ class Participant(Role["TccOptions"]):
                 await self.business.try_(transaction, request.effects)
                 await transaction.put(f"effects/{request.gid}", request.effects)
                 await transaction.put(f"fence/{request.gid}", Fence.TRIED)
-                self.emit(Prepared(gid=request.gid, effects=request.effects), durable=True)
+                self.emit(Reserved(gid=request.gid, effects=request.effects), durable=True)
             else:
                 self.emit(Absorbed(gid=request.gid))
         await self.reply(request, Done())
@@ -274,7 +288,7 @@ class Participant(Role["TccOptions"]):
             if not self.is_confirmed(fence):
                 await self.business.confirm(transaction, await self.read_effects(transaction, confirm.gid))
                 await transaction.put(f"fence/{confirm.gid}", Fence.CONFIRMED)
-                self.emit(BranchCommitted(gid=confirm.gid), durable=True)
+                self.emit(Confirmed(gid=confirm.gid), durable=True)
             else:
                 self.emit(Absorbed(gid=confirm.gid))
         await self.reply(confirm, Done())
@@ -404,6 +418,12 @@ TCC = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    key_steps={
+        Try: "Try (account {effects}): reserve, but keep no lock",
+        Decided: "decides to {decision}, cause {cause}",
+        Confirm: "Confirm: carry out what the Try has reserved",
+        Cancel: "Cancel: release what the Try has reserved",
+    },
     options=TccOptions,
     placement=place_roles,
     grace=1.5,

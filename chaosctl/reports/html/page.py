@@ -26,6 +26,7 @@ from chaosctl.reports.highlights import Highlight, metric_highlight, side_highli
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_run
+from chaosctl.reports.outline import outline_of
 from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.story import Story, story_of
@@ -85,7 +86,8 @@ def _run_page(run: StoredRun) -> str:
     if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):
         title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     has_true_times = not run.recording.info.is_counterexample
-    facts = facts_of(run)
+    outline = outline_of(run)
+    facts = outline.as_facts() if outline else facts_of(run)
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)
     clickable = [point.call for group in operations.groups for point in group.drawn if point.call]

@@ -75,6 +75,8 @@ class Diagram:
     """The steps that directly led to each step."""
     parts: Sequence[Sequence[Step]] = ()
     """Steps that get rows together or not at all, the most important first. The other steps get the remaining rows."""
+    key_steps: Sequence[Step] = ()
+    """What the outline of the run tells of this diagram (key_steps.py)."""
     is_whole: bool = False
     """Whether each step gets a row of its own with all its words, whatever the limit."""
 

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
+from chaosctl.reports.sequence.key_steps import key_steps_of
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.plot import Plot
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -98,6 +99,7 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
     plot = Plot(recording, scene, drawn)
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
+    nodes = [name for name in names if name in recording.info.nodes]
     near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
     hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
     return Diagram(
@@ -106,6 +108,7 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
         caption=f"Left out: other operations{hidden_nodes}, and most heartbeats, polls and all-to-all messages.",
         causes=plot.causes,
         parts=list(plot.parts()),
+        key_steps=list(_on_lifelines(list(key_steps_of(recording, scene)), nodes)),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
         wall=Wall(near_count, partition) if partition and near_count else None,

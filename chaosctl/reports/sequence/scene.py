@@ -171,7 +171,7 @@ class Scene:
         """Return whether a message or an event belongs to a followed thread, or to the background of the time span."""
         if action.thread is not None:
             return action.thread in self.threads
-        return self.spans(action.row.time) and _name(action) not in self._names_per_operation
+        return self.spans(action.row.time) and action.name not in self._names_per_operation
 
     def _tells_of_a_leader(self, event: Emitted) -> bool:
         return event.row.event in self.leader_events or "leader" in event.row.fields
@@ -184,7 +184,7 @@ class Scene:
         near = [action for action in actions if abs(action.row.time - fault.start_ns) <= MAX_TRIGGER_NS]
         for action in sorted(near, key=lambda action: abs(action.row.time - fault.start_ns)):
             node = action.row.process if isinstance(action, Sent) else action.row.node
-            is_trigger = _name(action) == "point_reached" or row.details.get("fired_by") == [node, _name(action)]
+            is_trigger = action.name == "point_reached" or row.details.get("fired_by") == [node, action.name]
             obeys = row.kind == "operator" and node in row.targets and action.row.time >= fault.start_ns
             if is_trigger or (obeys and isinstance(action, Emitted) and "gid" in action.row.fields):
                 yield action
@@ -192,7 +192,7 @@ class Scene:
     @cached_property
     def _names_per_operation(self) -> set[str]:
         """The messages and events that many operations cause. In the background, one is late work for one of them."""
-        named_threads = {(_name(entry), entry.thread) for entry in self.entries if isinstance(entry, Action)}
+        named_threads = {(entry.name, entry.thread) for entry in self.entries if isinstance(entry, Action)}
         thread_counts = Counter(name for name, _ in named_threads)
         return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
 
@@ -268,10 +268,6 @@ def _has_sender_outside(event: Emitted, side: Sequence[str]) -> bool:
 
 def _values(event: Emitted) -> set[str]:
     return set(map(repr, event.row.fields.items()))
-
-
-def _name(action: Action) -> str:
-    return action.row.type if isinstance(action, Sent) else action.row.event
 
 
 def is_scripted(recording: Recording) -> bool:

@@ -61,15 +61,45 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
     return [(line if symbols is UNICODE else line.translate(TO_ASCII)).rstrip() for line in lines]
 
 
+def narrow_lines(diagram: Diagram, rows: Sequence[Row], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
+    """Return a heading, and for each row its drawing without words and the lifelines below it. All have one width."""
+    names = _initials([printable(name) for name, _ in diagram.lifelines])
+    spacing = max(2, *map(len, names)) + 1
+    width = spacing * len(names)
+    layout = _Layout(diagram, width, spacing)
+
+    def text(line: _Line) -> str:
+        return str(line)[:width].translate({} if symbols is UNICODE else TO_ASCII)
+
+    heading = "".join(name.ljust(spacing) for name in names)
+    return heading, [(text(layout.without_words(row)), text(layout.lifelines(row))) for row in rows]
+
+
+def narrow_legend(rows: Sequence[Row], symbols: Symbols) -> list[str]:
+    """Explain the signs in these rows that no words beside them explain."""
+    is_used = {
+        "┃ leads": any("leader" in row.states for row in rows),
+        "╏ partition": any(row.is_split for row in rows),
+        "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
+    }
+    return [words if symbols is UNICODE else words.translate(TO_ASCII) for words in is_used if is_used[words]]
+
+
+def _initials(names: list[str]) -> list[str]:
+    """Return "a2" for "acceptor-2", unless two names would then look the same."""
+    short = [re.sub(r"^(\D)\D*(\d+)$", r"\1\2", name) for name in names]
+    return short if len(set(short)) == len(names) else names
+
+
 class _Layout:
     """Spreads the lifelines of a diagram evenly over the available width, and draws rows on them."""
 
-    def __init__(self, diagram: Diagram, width: int) -> None:
+    def __init__(self, diagram: Diagram, width: int, spacing: int | None = None) -> None:
         count = len(diagram.lifelines)
         self._diagram = diagram
         self._width = max(width, MIN_SPACING * count + WORDS_COLUMNS // 2)
         even_spacing = (self._width - WORDS_COLUMNS) // max(1, count - 1)
-        self._spacing = max(MIN_SPACING, min(MAX_SPACING, even_spacing))
+        self._spacing = spacing or max(MIN_SPACING, min(MAX_SPACING, even_spacing))
         self._columns = {lifeline.name: self._spacing * number for number, lifeline in enumerate(diagram.lifelines)}
 
     def headings(self) -> Iterator[str]:
@@ -111,21 +141,27 @@ class _Layout:
         """Return the lines of a row."""
         step = row.step
         columns = sorted(self._columns[name] for name in step.lifelines) or [0]
-        line = self._lifelines(row)
-        if isinstance(step, Note):
-            sign = SIGN_BY_NOTE_KIND.get(step.kind, "!" if step.is_evidence else "●")
-            for column in columns:
-                line.write(column, sign)
-            return self._with_words_beside(line, row, columns)
-
-        self._draw_arrow(line, step, columns)
-        label_column = _label_column(f" {step.text} ", columns)
+        line = self.without_words(row)
+        if isinstance(step, Note) and not step.lifelines:
+            line.write(0, _sign_of(step))
+        label_column = _label_column(f" {step.text} ", columns) if isinstance(step, Arrow) else None
         if label_column is None:
             return self._with_words_beside(line, row, columns)
         line.write(label_column, f" {step.text} ")
         return [str(line)]
 
-    def _lifelines(self, row: Row) -> "_Line":
+    def without_words(self, row: Row) -> "_Line":
+        """Return the lifelines of a row, with its arrow or the signs of its note."""
+        line = self.lifelines(row)
+        columns = sorted(self._columns[name] for name in row.step.lifelines)
+        if isinstance(row.step, Arrow):
+            self._draw_arrow(line, row.step, columns)
+        else:
+            for column in columns:
+                line.write(column, _sign_of(row.step))
+        return line
+
+    def lifelines(self, row: Row) -> "_Line":
         line = _Line(self._width)
         for column, state in zip(self._columns.values(), row.states, strict=True):
             line.write(column, SIGN_BY_STATUS[state])
@@ -160,7 +196,7 @@ class _Layout:
 
         max_lines = None if self._diagram.is_whole else MAX_LINES_PER_ROW
         parts = wrap(words, room, max_lines=max_lines, placeholder="...", break_on_hyphens=False)
-        lines = [line, *(self._lifelines(row) for _ in parts[1:])]
+        lines = [line, *(self.lifelines(row) for _ in parts[1:])]
         for target, part in zip(lines, parts, strict=False):  # Without words, there is still one line.
             target.write(right + 1, f" {part} ")
         return [str(target) for target in lines]
@@ -180,6 +216,10 @@ class _Line:
 
     def is_blank(self, column: int) -> bool:
         return self._characters[column] == " "
+
+
+def _sign_of(note: Note) -> str:
+    return SIGN_BY_NOTE_KIND.get(note.kind, "!" if note.is_evidence else "●")
 
 
 def _role_words(name: str, roles: Sequence[str]) -> str:

@@ -71,6 +71,10 @@ class Sent:
     sources: "list[Sent]" = field(default_factory=list, repr=False)
     """Those of its causes whose ballots it names. They are often the work of a rival."""
 
+    @property
+    def name(self) -> str:
+        return self.row.type
+
 
 @dataclass
 class Delivered:
@@ -87,6 +91,14 @@ class Emitted:
     row: EventRow
     thread: Thread
     causes: "list[Action]" = field(repr=False)
+
+    @property
+    def name(self) -> str:
+        return self.row.event
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        return self.row.fields
 
 
 Action = Sent | Emitted

@@ -16,8 +16,10 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.reports.facts import LEFT_OUT
+from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.outline import Line, Outline
 from chaosctl.reports.sequence.diagram import Diagram
-from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story
 from chaosctl.reports.symbols import Symbols
@@ -65,6 +67,22 @@ def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
         wrapped = text if has_command else wrap_text(text, width - text_column).replace("\n", "\n" + " " * text_column)
         lines.append(unwrapped_line(f"  {time:>{time_width}}  {wrapped}", "dim" if has_command else ""))
     return Group("", *lines) if lines else Group()
+
+
+def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, width: int) -> RenderableType:
+    """Lay out some lines of an outline beside their lifelines. The heading says if there are more."""
+    rows = [line.row for line in lines]
+    heading, drawings = narrow_lines(outline.diagram, rows, symbols)
+    time_width = max(len(time_text(line.row.step.time_ns)) for line in lines)
+    text_width = width - (INDENT + len(heading) + time_width + COLUMN_GAP)
+    count = f"{len(lines)} of {len(outline.lines)} steps" if len(lines) < len(outline.lines) else ""
+    remark = join_nonempty(", ", count, *narrow_legend(rows, symbols))
+    texts = [Text.assemble((f"  {heading.rstrip()}", "bold"), (remark and f" ({remark})", "dim"))]
+    for line, (drawing, lifelines) in zip(lines, drawings, strict=True):
+        first, *others = wrap_text(line.text, text_width).split("\n")
+        texts.append(unwrapped_line(f"  {drawing}{time_text(line.row.step.time_ns):>{time_width}}  {first}"))
+        texts += [unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others]
+    return Group(*texts)
 
 
 def steps_table(steps: Sequence[StepRow]) -> RenderableType:

@@ -14,7 +14,7 @@ results got worse, the screen shows only that regression. After several experime
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, auto
 from typing import NamedTuple
 
@@ -28,6 +28,8 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.highlights import in_brief
+from chaosctl.reports.outline import Need, Outline, outline_of
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
@@ -41,6 +43,7 @@ from chaosctl.reports.terminal.parts import (
     facts_table,
     headline,
     highlights_table,
+    outline_block,
     paragraph_of,
     steps_table,
     unwrapped_line,
@@ -119,6 +122,7 @@ class _Priority(IntEnum):
     CAVEATS = auto()
     METRICS = auto()
     DIAGRAM = auto()
+    OUTLINE = auto()
     FAULTS = auto()
     DESCRIPTION = auto()
 
@@ -127,7 +131,9 @@ class _Section(NamedTuple):
     """A part of the screen. `versions` begins with the longest. If none fits, the section is left out."""
 
     priority: _Priority
-    versions: Sequence[RenderableType]
+    versions: Iterable[RenderableType]
+    unless: _Priority | None = None
+    """It is also left out if that more important section is shown."""
 
 
 def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Section]:
@@ -139,14 +145,19 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
     if story.verdict == "fail" and (diagram := diagram_of(run)):
         limits = range(SCREEN_ROWS - 5, diagram.min_rows - 1, -1)
         yield _Section(_Priority.DIAGRAM, [diagram_block(diagram, symbols, width, limit) for limit in limits])
+    if outline := None if story.steps else outline_of(run):
+        versions = _outline_versions(outline, story.description, symbols, width)
+        yield _Section(_Priority.OUTLINE, versions, unless=_Priority.DIAGRAM)
+        story = replace(story, metrics=in_brief(story.metrics))
     if story.description:
-        yield _Section(_Priority.DESCRIPTION, [Group("", paragraph_of(story.description, width))])
+        description = Group("", paragraph_of(story.description, width))
+        yield _Section(_Priority.DESCRIPTION, [description], unless=_Priority.OUTLINE)
     if story.steps:
         yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps)))
     else:
         facts = facts_of(run)
         tables = [facts_table(fact_rows(run, facts, limit), width) for limit in range(MAX_FACTS, 0, -1)]
-        yield _Section(_Priority.FAULTS, tables)
+        yield _Section(_Priority.FAULTS, tables, unless=_Priority.OUTLINE)
 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
     for notes in (story.not_tried, problems):
@@ -156,6 +167,15 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
     yield _Section(_Priority.NEXT, [unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)
+
+
+def _outline_versions(outline: Outline, description: str, symbols: Symbols, width: int) -> Iterator[RenderableType]:
+    """Yield the description with the outline. Details give way first, then empty lines, the description, and steps."""
+    paragraph = paragraph_of(description, width)
+    openings: list[list[RenderableType]] = [["", paragraph, ""], [paragraph, ""], [paragraph]] if description else []
+    for opening in [*openings, [""], []]:
+        for lines in outline.shortened(Need.STEP if opening else Need.ESSENTIAL, SCREEN_ROWS):
+            yield Group(*opening, outline_block(outline, lines, symbols, width))
 
 
 def _unmet_baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
@@ -211,6 +231,8 @@ def _print_fitted(sections: Sequence[_Section], console: Console) -> None:
     rows_left = SCREEN_ROWS
     by_priority = sorted(enumerate(sections), key=lambda numbered: numbered[1].priority)
     for position, section in by_priority:
+        if any(sections[shown].priority == section.unless for shown in version_by_position):
+            continue
         for version in section.versions:
             height = _height(version, console)
             if height <= rows_left:

@@ -14,6 +14,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import AlwaysAnswering, server_of
+from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.cluster.backends import BackendState, create_backends, server_class
@@ -181,6 +182,7 @@ class PatternSubject(Subject):
         members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
         events = vocabulary.classes_by_name(roles, Event)
+        key_steps = {} if self.experiment.system.broken else pattern.key_steps
         return replace(
             info,
             pattern=self._name,
@@ -193,6 +195,8 @@ class PatternSubject(Subject):
             event_captions=vocabulary.captions(roles, Event),
             event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
             milestones=tuple(name for name, event in events.items() if event.is_milestone),
+            key_messages={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Message)},
+            key_events={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Event)},
             work_fields=pattern.work_fields,
             records_causes=True,
             periodic_messages=vocabulary.periodic_types(roles),

@@ -54,6 +54,10 @@ RELAY = Pattern(name="relay", summary="", roles={"relay": Relay}, workloads=("ec
 """
 
 
+def timeline(run):
+    return [(fact.time_ns, fact.text) for fact in facts_of(run)]
+
+
 @pytest.mark.parametrize("simulate", [True, pytest.param(False, marks=pytest.mark.processes)])
 def test_a_users_pattern_gets_causes_milestones_and_cells(tmp_path, simulate):
     """Many requests overlap. Each message repeats the text of its request, and so shows whose work it is."""
@@ -76,7 +80,7 @@ def test_a_users_pattern_gets_causes_milestones_and_cells(tmp_path, simulate):
 
     told = [row for row in run.recording.events if row.event == "told"]
     words = f"n2 is told by {told[0].fields['by']}"
-    assert (told[0].time, f"{words} (first of {len(told)} times)") in facts_of(run)
+    assert (told[0].time, f"{words} (first of {len(told)} times)") in timeline(run)
     assert words in rows_as_text(run)
     change = states_at(run.recording, {told[0].time}, {"n2"}, set()).changes[0]
     assert (change.column, change.value) == ("teller", told[0].fields["by"])
@@ -101,7 +105,7 @@ def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simula
         if len(acceptors[ballot]) == 3:
             break
     nodes = ", ".join(sorted(acceptors[ballot]))
-    assert (row.time, f"ballot {ballot} chooses value {row.fields['value']} (accepted by {nodes})") in facts_of(run)
+    assert (row.time, f"ballot {ballot} chooses value {row.fields['value']} (accepted by {nodes})") in timeline(run)
     drawn = re.findall(rf"(\S+) accepts {ballot}", " ".join(rows_as_text(run)))
     assert acceptors[ballot] <= set(",".join(drawn).split(","))
     assert overall_value(run, "time-to-chosen").value == (row.time - run.recording.operations[0].time) / 1e9

@@ -79,7 +79,14 @@ FIGURES = {
     "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 4", "n2 steps down"],
     "outbox/refusals": ["n.>n. deliver", "n. refuses", "n.>n. deliver", "n. has compensated"],
     "outbox/lossy": [r"n.>!n. (\w+)"],
-    "tcc/manager-crash": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm", "n. commits"],
+    "tcc/manager-crash": [
+        "n1>n. try",
+        "n1 decides to commit",
+        "n1 crash",
+        "n1 restart",
+        "n1>n. confirm",
+        "n. confirms",
+    ],
     "transactions/tcc": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm"],
     "paxos/roles-apart": [
         "proposer-1>acceptor-1,acceptor-2,acceptor-3 prepare",

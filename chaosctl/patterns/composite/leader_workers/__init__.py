@@ -19,7 +19,7 @@ arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py 
 
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Variants
 from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
-from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
+from chaosctl.patterns.composite.leader_workers.protocol import Assign, Done, LeaderWorkersOptions
 from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.composite.leader_workers.worker import Worker
 
@@ -45,6 +45,10 @@ LEADER_WORKERS = Pattern(
         "recovery-point",
     ),
     work_fields=("task",),
+    key_steps={
+        Assign: "the leader assigns a task to a worker",
+        Done: "the worker reports task {held.task} done",
+    },
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",

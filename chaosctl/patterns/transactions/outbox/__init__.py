@@ -19,7 +19,8 @@ Start with resource_manager.py, which has the three transactions and the relay.
 
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.outbox.protocol import OutboxOptions
+from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, MessageStored
+from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 OUTBOX = Pattern(
@@ -40,6 +41,13 @@ OUTBOX = Pattern(
         "refusals-justified",
     ),
     work_fields=("gid", "message"),
+    key_steps={
+        MessageStored: "writes a message into its message table",
+        BranchCommitted: "commits its local transaction",
+        Deliver: "send the message from the table",
+        Absorbed: "finds it in its inbox, and ignores the duplicate",
+        Delivered: "confirmed: the sender can stop sending it",
+    },
     options=OutboxOptions,
     database_role="resource-manager",
     grace=2.0,

@@ -1,0 +1,123 @@
+"""The *outline* of a run: its facts, and between them the key steps of its protocol, on narrow lifelines.
+
+    n1 n2 n3
+    ├─►│  │  0.529 s  Try (account a3 -9): reserve, but keep no lock
+    ✗  │  │  0.533 s  n1 (transaction-manager) crashes
+    ●  │  │  1.133 s  n1 restarts
+    ├─►│  │  1.133 s  Confirm: carry out what the Try has reserved
+
+The facts alone look the same for many protocols, and the sequence diagram is too long for a first screen. So a pattern
+names the few messages and events that make it what it is, in `Pattern.key_steps`. Other systems have no outline.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from enum import IntEnum, auto
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.reports.facts import Fact, facts_of
+from chaosctl.reports.formatting import join_nonempty
+from chaosctl.reports.sequence.diagram import Diagram, Row, Wall
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.sequence.steps import Arrow, Note
+from chaosctl.support.text import printable
+
+MAX_EQUAL_ARROWS = 3
+"""A message, its lost retries, and the retry that arrives. Further ones are details."""
+
+
+class Need(IntEnum):
+    """How much the reader needs a line. A screen that is too short loses the highest numbers first."""
+
+    ESSENTIAL = auto()
+    """A fact that is no detail, or the first key step of its kind."""
+    STEP = auto()
+    DETAIL = auto()
+
+
+class Line(NamedTuple):
+    """A fact or a key step. Its text is printable, and does not name the ends of an arrow."""
+
+    row: Row
+    text: str
+    need: Need
+
+
+class Outline(NamedTuple):
+    """The lines in order of time, and the diagram that has their lifelines."""
+
+    diagram: Diagram
+    lines: list[Line]
+
+    def shortened(self, keep: Need, limit: int) -> Iterator[list[Line]]:
+        """Yield ever fewer lines, at most `limit`, but always all those with the need `keep` or a greater one."""
+        by_need = sorted(range(len(self.lines)), key=lambda position: self.lines[position].need)
+        fewest = sum(line.need <= keep for line in self.lines)
+        for count in range(min(limit, len(by_need)), fewest - 1, -1):
+            yield [self.lines[position] for position in sorted(by_need[:count])]
+
+    def as_facts(self) -> list[Fact]:
+        """Return the lines for a timeline without lifelines, so each message names its senders and receivers."""
+        facts = []
+        for row, text, _ in self.lines:
+            step = row.step
+            ends = f"{_names(step.senders)} → {_names(step.receivers)}: " if isinstance(step, Arrow) else ""
+            facts.append(Fact(step.time_ns, ends + text))
+        return facts
+
+
+def outline_of(run: StoredRun) -> Outline | None:
+    """Return the outline, or None if the run's sequence diagram has no key step."""
+    info = run.recording.info
+    whole = diagram_of(run) if info.key_messages or info.key_events else None
+    if whole is None or not whole.key_steps:
+        return None
+    lifelines = [lifeline for lifeline in whole.lifelines if lifeline.name in info.nodes]
+    names = {lifeline.name for lifeline in lifelines}
+    wall = whole.wall
+    if wall:  # The lifeline of the clients is gone.
+        wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
+
+    told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
+    facts = [fact for fact in facts_of(run) if fact.event not in told_events]
+    notes = [
+        Note(time_ns=fact.time_ns, lifelines=tuple(sorted(names & set(fact.nodes))), text=fact.text, kind=fact.kind)
+        for fact in facts
+    ]
+    diagram = replace(whole, lifelines=lifelines, steps=[*whole.key_steps, *notes], wall=wall)
+
+    details = {(fact.time_ns, fact.text) for fact in facts if fact.is_detail}
+    return Outline(diagram, list(_lines(diagram, details)))
+
+
+def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
+    """Yield a line for each row. `details` has the time and the text of the facts that are details."""
+    topics: set[str] = set()
+    counts: Counter[object] = Counter()  # Of the arrows so far with the same ends and label.
+    for row in diagram.rows(len(diagram.steps)):
+        step = row.step
+        need = Need.STEP if step.topic in topics else Need.ESSENTIAL
+        topics.add(step.topic)
+        if isinstance(step, Arrow):
+            key = frozenset(step.senders), frozenset(step.receivers), step.label
+            counts[key] += 1
+            text = _arrow_text(step, is_repeat=counts[key] > 1)
+            yield Line(row, text, need if counts[key] <= MAX_EQUAL_ARROWS else Need.DETAIL)
+        elif step.topic:
+            subject = f"each of {_names(step.lifelines)}" if len(step.lifelines) > 1 else _names(step.lifelines)
+            yield Line(row, f"{subject} {step.text}", need)
+        else:  # Only facts have no topic.
+            yield Line(row, step.text, Need.DETAIL if (step.time_ns, step.text) in details else Need.ESSENTIAL)
+
+
+def _arrow_text(arrow: Arrow, *, is_repeat: bool) -> str:
+    """Return the label with what became of the message, such as "(again, lost 2 times)"."""
+    fate = join_nonempty(" ", "lost" if arrow.is_lost_to_all else "", f"{arrow.times} times" if arrow.times > 1 else "")
+    remarks = join_nonempty(", ", arrow.remark or ("again" if is_repeat else ""), fate)
+    return f"{arrow.label} ({remarks})" if remarks else arrow.label
+
+
+def _names(nodes: tuple[str, ...]) -> str:
+    return printable(", ".join(sorted(nodes)))

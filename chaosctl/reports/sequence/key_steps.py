@@ -1,0 +1,53 @@
+"""Picks the steps of a scene that its pattern calls key steps, and labels them with the pattern's explanations.
+
+The outline of a run (reports/outline.py) tells these steps between the facts of the timeline.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.reports.sequence.arrows import Arrows
+from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.steps import Note, Step
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Sent, work_id
+from chaosctl.reports.sequence.words import words_for
+
+
+def key_steps_of(recording: Recording, scene: Scene) -> Iterator[Step]:
+    """Yield the key steps in order. An answer to a client is a note on its sender, because clients get no lifeline."""
+    info = recording.info
+    arrows = Arrows(recording, scene, far_side=())
+    told = _told_actions(info, scene)
+    for entry in scene.entries:
+        action = entry.message if isinstance(entry, Delivered) else entry
+        if not isinstance(action, Action) or action not in told:
+            continue
+        text = _explanation(info, action)
+        if isinstance(action, Emitted):
+            yield Note(time_ns=action.row.time, lifelines=(action.row.node,), text=text, topic=action.row.event)
+        elif action.row.dest in info.nodes:
+            drawn = arrows.of_arrival(entry) if isinstance(entry, Delivered) else arrows.of_departure(action)
+            yield from (replace(arrow, label=text) for arrow in drawn)
+        elif entry is action and not action.lost_because:
+            yield Note(time_ns=action.row.time, lifelines=(action.row.process,), text=text, topic=action.row.type)
+
+
+def _told_actions(info: RunInfo, scene: Scene) -> set[Action]:
+    """Return the actions with an explanation, but of only one transaction, because two would read as one.
+
+    It is the transaction that the evidence cites or a fault aimed at, or else the first one that lost a message.
+    """
+    actions = [entry for entry in scene.entries if isinstance(entry, Action) and entry in scene.actions]
+    explained = [action for action in actions if _explanation(info, action)]
+    transactions = {action.thread for action in explained if work_id(info, action.fields)}
+    lost = [action for action in explained if isinstance(action, Sent) and action.lost_because]
+    for candidate in (*scene.cited, *scene.aimed_at, *lost, *scene.milestone_events, *explained):
+        if candidate.thread in transactions:
+            return {action for action in explained if action.thread in (None, candidate.thread)}
+    return set(explained)
+
+
+def _explanation(info: RunInfo, action: Action) -> str:
+    is_message = isinstance(action, Sent)
+    return words_for("", action.fields, (info.key_messages if is_message else info.key_events).get(action.name, ""))

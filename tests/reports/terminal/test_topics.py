@@ -1,0 +1,46 @@
+"""The first screen of each run that `chaosctl list` recommends shows the point of its topic."""
+
+import re
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from chaosctl.cli.topics import TOPICS
+from chaosctl.reports.html import page
+from chaosctl.reports.outline import outline_of
+from tests.reports.terminal.test_screen import render_on_one_screen
+
+POINTS = {
+    "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],
+    "leader and workers": ["assigns a task", "crashes", "not served", "lost", "restarts"],
+    "split brain": [r"n5 confirms entry (\d+)", "lead beside n4", r"n4 confirms entry \1 ", "heals", "discards"],
+    "no split brain": ["n3 and n5 are not served", "n5 steps down", "n4 leads", "n4 confirms"],
+    "BASE": ["soft state", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
+    "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
+    "TCC": ["Try ", "keep no lock", "crashes", "restarts", "Confirm:"],
+    "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
+    "local message table": ["writes a message", "commits", "crashes", "restarts", r"\(again\)", "the duplicate"],
+    "Paxos": ["value 1 in ballot 1.n1", "refused: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],
+    "Paxos, roles apart": ["p1 p2 a1 a2 a3 l1 l2", "promise", "acceptor-2 crashes", "chooses", r"learner-\d learns"],
+}
+"""What a textbook tells about each topic, as regular expressions in order."""
+
+RUNS = {topic.term: topic.command.removeprefix("run ") for topic in TOPICS if topic.command.startswith("run ")}
+
+
+@pytest.mark.parametrize("term", RUNS)
+def test_first_screen_has_the_description_and_the_steps_of_its_topic(simulated, term):
+    run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
+    text = render_on_one_screen(run)
+    assert re.search(".*".join(POINTS[term]), text, re.DOTALL), text
+    assert run.experiment.description[:40] in text
+    assert "no fault starts" not in text
+
+
+def test_page_names_the_ends_of_a_key_step(simulated):
+    assert "n1 → n2, n3: prepare ballot 1.n1" in page.render(simulated("paxos/duel"))
+
+
+def test_broken_variant_is_not_explained_in_the_words_of_the_correct_protocol(simulated):
+    assert outline_of(simulated("outbox/no-dedup")) is None
