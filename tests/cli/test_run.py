@@ -160,6 +160,8 @@ def test_live_display_shows_leader_and_partitions(program):
     output = run_on_terminal(program, "run", "--slowdown", "1", "split-brain/two-three-refuses", "--set", "grace=0s")
     assert re.search(r"▲ n\d", output)
     assert re.search(r"operations +\d+ ok, \d+ failed, \d+ indeterminate", output)
+    assert re.search(r"latency +median [\d.]+ m?s, slowest", output)
+    assert "▲ leader" in output
     assert re.search(r"links +none blocked", output)
     assert re.search(r"links +n\d n\d( n\d)? ╫ n\d n\d", output)
 

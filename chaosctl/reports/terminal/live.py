@@ -4,9 +4,13 @@
     links          n1 ╫ n2 n3
     operations     210 ok, 29 failed
     availability   ████████▂__▆▆▆█▆
+    latency        median 4.10 ms, slowest 212 ms (answers of the last second)
     faults         split
 
-`chaosctl run` starts `watch` beside the run if stderr is a terminal. It only reads the state of the `Conductor`, the
+    ▲ leader  ● running  ‖ paused  ✕ down  ╫ link cut  ↛ cut one way
+    █ all ok  _ none ok  · no operation ended
+
+`chaosctl run` starts `watch` beside the run if stderr is a terminal. It only observes the `Conductor`, the
 object that drives the run. At the end the display erases itself, so that the report takes its place. Without a
 terminal, `report_slow_start` runs instead.
 """
@@ -15,17 +19,20 @@ import sys
 from collections import deque
 from collections.abc import Sequence
 from itertools import combinations
+from statistics import median
 
 import trio
 from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from chaosctl.analysis.history.records import Operation
 from chaosctl.reports.fault_text import sides_of
-from chaosctl.reports.formatting import SLICE_LABELS
+from chaosctl.reports.formatting import SLICE_LABELS, span_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal.parts import availability_style
 from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.support.units import NS_PER_S
 
 FRAME_INTERVAL_S = 0.1
@@ -38,11 +45,17 @@ LONG_START_S = 30
 
 LABEL_COLUMNS = 15
 
+LEGEND = (
+    "▲ leader  ● running  ‖ paused  ✕ down  ╫ link cut  ↛ cut one way",
+    f"{UNICODE.levels[-1]} all ok  {UNICODE.outage} none ok  {UNICODE.idle} no operation ended",
+)
+
 
 async def watch(conductor: Conductor) -> None:
     """Show the run on stderr until it is cancelled."""
     console = Console(stderr=True)
     screen = _Screen(conductor, console.width)
+    conductor.clients.on_outcome.append(screen.saw_outcome)
     with Live(screen.draw(), console=console, refresh_per_second=1 / FRAME_INTERVAL_S, transient=True) as live:
         while True:
             await trio.sleep(FRAME_INTERVAL_S)
@@ -83,19 +96,28 @@ class _Screen:
         self._ended_count = 0
         self._answered_count = 0
         self._availability_samples: deque[float | None] = deque(maxlen=MAX_SAMPLES)
+        self._answers: deque[tuple[int, int]] = deque()
+        """When each answer of the last second came, and how long after its request, in nanoseconds."""
+
+    def saw_outcome(self, _invocation: Invocation, _node: str, sent_ns: int, row: Operation) -> None:
+        if row.is_answer and not row.final:
+            self._answers.append((row.time, max(0, row.time - sent_ns - row.overhead)))
 
     def sample(self) -> None:
-        """Record the availability of the operations that ended since the previous sample."""
+        """Record the availability of the operations that ended since the previous sample, and forget old answers."""
         tally = self._conductor.clients.tally
         newly_ended = sum(tally.outcomes.values()) - self._ended_count
         newly_answered = tally.answered - self._answered_count
         self._ended_count += newly_ended
         self._answered_count += newly_answered
         self._availability_samples.append(newly_answered / newly_ended if newly_ended else None)
+        while self._answers and self._answers[0][0] < self._conductor.journal.now_ns() - NS_PER_S:
+            self._answers.popleft()
 
     def draw(self) -> Group:
         lines = [self._head_line(), self._nodes_line(), *self._role_lines(), self._links_line()]
-        lines += [self._operations_line(), self._availability_line(), self._faults_line()]
+        lines += [self._operations_line(), self._availability_line(), self._latency_line(), self._faults_line()]
+        lines += [Text(line, style="dim") for line in ("", *LEGEND)]
         for line in lines:
             line.truncate(self._width, overflow="ellipsis")
         return Group(*lines)
@@ -148,6 +170,13 @@ class _Screen:
             sign = UNICODE.level(share)
             line.append(sign, style=availability_style(sign, UNICODE))
         return line
+
+    def _latency_line(self) -> Text:
+        latencies_s = [latency_ns / NS_PER_S for _time_ns, latency_ns in self._answers]
+        if not latencies_s:
+            return _line("latency", "no answer in the last second", style="dim")
+        typical, slowest = span_text(median(latencies_s)), span_text(max(latencies_s))
+        return _line("latency", f"median {typical}, slowest {slowest} (answers of the last second)")
 
     def _faults_line(self) -> Text:
         active = ", ".join(self._conductor.schedule.active_names())
