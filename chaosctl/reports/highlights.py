@@ -59,6 +59,8 @@ class Highlight(NamedTuple):
     """What the value covers, for the tile of a page. A line of text has room only for the note."""
     repeats_outage: bool = False
     """Whether it is a latency that rose only because operations got no answer."""
+    is_missed: bool = False
+    """Whether this very value failed a threshold."""
 
 
 def highlights_of(run: StoredRun) -> list[Highlight]:
@@ -113,7 +115,8 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
     subject = join_nonempty(", ", region_label(measured.region), measured.f, measured.type)
     is_closed_loop = run.recording.info.is_closed_loop
     scope = scope_label(name, measured.phase, measured.side or "", subject, is_closed_loop=is_closed_loop)
-    return Highlight(printable(name), value, printable(note), printable(scope))
+    is_missed = threshold is not None and threshold.result == "fail"
+    return Highlight(printable(name), value, printable(note), printable(scope), is_missed=is_missed)
 
 
 def side_highlights(run: StoredRun) -> list[Highlight]:

@@ -14,6 +14,17 @@ from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
 from tests.conftest import plan_of, text_of
 
+CUT_OFF = """
+const frames = [document.documentElement, ...document.querySelectorAll("main :is(div, section, table)")];
+const scrolled = frames.filter((frame) => frame.clientWidth && frame.scrollWidth > frame.clientWidth + 1);
+const outside = [...document.querySelectorAll(":is(.wide, .scroll) text")].filter((text) => {
+  const box = text.getBoundingClientRect(), frame = text.closest(".wide, .scroll").getBoundingClientRect();
+  return box.width && (box.left < frame.left - 1 || box.right > frame.right + 1);
+});
+return [...scrolled, ...outside].map((each) => `${each.getAttribute("class")}: ${each.textContent.slice(0, 60)}`);
+"""
+"""A script that lists what a reader cannot see without scrolling sideways."""
+
 
 @pytest.fixture
 def store(tmp_path):
@@ -77,7 +88,7 @@ def browser():
     options = webdriver.ChromeOptions()
     options.binary_location = binary
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1200,900"):
+    for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"):
         options.add_argument(argument)
     chrome = webdriver.Chrome(options=options, service=Service(driver))
     yield chrome

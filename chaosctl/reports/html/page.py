@@ -117,13 +117,21 @@ def _run_page(run: StoredRun) -> str:
 
 
 def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
-    """Return the tiles of the first screen. The two values that the index shows are always among them."""
+    """Return the tiles of the first screen. They include each missed threshold, and both values of the index."""
     shown = list(story.metrics)
     if not any(metric.name == "availability" for metric in shown):
         shown.insert(0, Highlight("availability", "not measured"))
     main = metric_highlight(run, summary.main_metric(run), None)
     if main and not any((metric.name, metric.scope) == (main.name, main.scope) for metric in shown):
         shown.append(main)
+    for threshold in run.verdict.thresholds if run.verdict else []:
+        if threshold.result == "fail":
+            without_value = Highlight(
+                printable(threshold.metric), "no value", printable(threshold.why), "", is_missed=True
+            )
+            missed = metric_highlight(run, threshold.metric, threshold) or without_value
+            if missed not in shown:
+                shown = [*(tile for tile in shown if (tile.name, tile.scope) != (missed.name, missed.scope)), missed]
     return [_without_repetition(metric) for metric in shown]
 
 

@@ -12,12 +12,14 @@ from msgspec.structs import replace
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.color import Color
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
 from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
+from tests.reports.conftest import CUT_OFF
 from tests.reports.samples import failed_run
 from tests.waiting import wait_until
 
@@ -43,6 +45,19 @@ def test_verdict_comes_first(open_page, store):
 def test_missed_threshold_is_listed_with_its_value(open_page, store):
     row = open_page(store(*failed_run())).find_element(By.XPATH, "//section[h2='Thresholds']//tr")
     assert row.text.startswith("✗ fail availability (faults) 94.99 %, threshold: at least 95 %")
+
+
+def test_only_the_value_that_missed_its_threshold_has_a_red_tile(open_page, store):
+    tiles = open_page(store(*failed_run())).find_elements(By.CSS_SELECTOR, ".highlights > div")
+    colours = [Color.from_string(tile.value_of_css_property("background-color")) for tile in tiles]
+    (red,) = (tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15)
+    assert all(words in red for words in ("94.9 %", "threshold missed", "during faults", "at least 95 %"))
+
+
+def test_rafts_table_of_states_fits_1280_pixels(open_page, simulated):
+    browser = open_page(simulated("raft/crash"))
+    assert browser.find_elements(By.CSS_SELECTOR, ".states .log")
+    assert browser.execute_script(CUT_OFF) == []
 
 
 def test_page_has_no_requests_or_console_errors(open_page, store):
@@ -172,7 +187,7 @@ def test_narrow_screen_stays_readable(open_page, store):
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
     script = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
     fits, width = browser.execute_script(script, browser.find_element(By.ID, "operations"))
-    browser.set_window_size(1200, 900)
+    browser.set_window_size(1280, 900)
     assert fits
     assert width >= 640
 

@@ -7,7 +7,11 @@ from selenium.webdriver.common.by import By
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.reports.html.compare_page import compare_page
+from chaosctl.search.compare.document import as_document
 from tests.conftest import SHORT_PAXOS
+from tests.reports.conftest import CUT_OFF
+from tests.search.compare.test_compare import comparison_of, make_result
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
@@ -32,6 +36,7 @@ def open_page_of(browser, tmp_path):
         browser.get_log("browser")  # Reading the console's log clears it.
         browser.get(f"file://{page_path}")
         assert browser.get_log("browser") == [], "the page loads without errors"
+        assert browser.execute_script(CUT_OFF) == []
         return browser
 
     return invoke
@@ -51,6 +56,16 @@ def test_comparison_has_table_and_plots(open_page_of):
 
     browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
+
+
+def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
+    comparison = comparison_of(*([make_result(0, throughput__all=100_000 + number)] for number in range(16)))
+    file = tmp_path / "compare.html"
+    file.write_text(compare_page(as_document(comparison), {}), encoding="utf-8")
+    browser.get(file.as_uri())
+    assert browser.execute_script(CUT_OFF) == []
+    cells = browser.find_elements(By.XPATH, "//section[h2='Variants']//tr[contains(th, 'throughput')]/td")
+    assert [cell.text for cell in cells] == [f"{100_000 + number}/s" for number in range(16)]
 
 
 def test_sweep_shows_failures_and_metrics(open_page_of):

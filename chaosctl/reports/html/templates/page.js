@@ -4,7 +4,7 @@
 // The data is untrusted. It reaches the page only as text nodes and attribute values, never as markup.
 (function () {
   // In pixels. Within a row, an arrow is at y = 0 and its words are above it.
-  const LEFT = 62, MIN_SPACING = 88, MAX_SPACING = 260, ROW = 23, LINE = 16, ABOVE = 18;
+  const LEFT = 62, MIN_SPACING = 80, MAX_SPACING = 260, ROW = 23, LINE = 16, ABOVE = 18;
   const ROWS_BEFORE = 10, ROWS_AFTER = 13; // Around the time of a line of the timeline.
   const ROWS_PER_CLICK = 30; // From a fold of the log.
   const LOG_ENTRIES = 8; // Of Raft, in the table of states.
@@ -173,7 +173,7 @@
 
     show(diagram, rows, title) {
       this.pause();
-      Object.assign(this, { diagram, rows: [...rows], current: null });
+      Object.assign(this, { diagram, rows: [...rows], current: null, statesWidth: 0 });
       this.part(".title").textContent = title;
       this.part(".caption").textContent = diagram.caption;
       this.part(".heartbeats").hidden = diagram === this.first || !diagram.rows.some((row) => row.is_periodic);
@@ -246,6 +246,10 @@
 
     draw() {
       const { lifelines, wall } = this.diagram, frame = this.part(".wide");
+      // The table of states takes the room that it needs. If too little remains, it goes below the diagram.
+      this.root.style.setProperty("--states-width", `${this.statesWidth}px`);
+      this.root.classList.remove("is-stacked");
+      this.root.classList.toggle("is-stacked", frame.clientWidth < LEFT + MIN_SPACING * lifelines.length);
       this.room = frame.clientWidth;
       const spacing = Math.max(MIN_SPACING, Math.min(MAX_SPACING, Math.floor((this.room - LEFT) / lifelines.length)));
       const width = Math.max(this.room, LEFT + spacing * lifelines.length);
@@ -300,6 +304,12 @@
       if (!steps.length) return;
       this.part(".states .when").textContent = `at ${steps.at(-1).time}` + (hasTransactions && transaction ? `, transaction ${transaction}` : "");
       this.part(".states .cells").replaceChildren(stateTable(steps, this.diagram, transaction, Boolean(current)));
+      // Its column only grows, so that the diagram does not jump back and forth with the steps.
+      const { scrollWidth, clientWidth } = this.part(".states .cells");
+      if (scrollWidth > Math.max(clientWidth, this.statesWidth)) {
+        this.statesWidth = scrollWidth + 1;
+        this.draw();
+      }
     }
 
     showAll() {
