@@ -2,110 +2,92 @@
 
     python scripts/write_reference.py
 
-Tests fail if these files are out of date.
+Each page has its source in scripts/reference/. There, a paragraph that begins with `@` is replaced by generated text
+(see `_expand`). The most common one is a table of keys, which must follow a TOML example:
+
+    @keys faults.0                                # Where that example has the table.
+    restart_after = "1s"                          # A key, with an example value.
+    sync = "50ms"  # required with `slow`         # A comment replaces the default on this page.
+
+The type comes from the key's field, and the meaning from its docstring. So does the default, if the docstring ends with
+"Default: ...". The field's own default is only the last resort, because loading fills in many keys.
+
+An example that begins with `# NAME.toml` is a whole file. Any other one adds to the last whole file above it.
+tests/cli/test_reference.py loads the examples, and compares the documented defaults with what it gets.
 """
 
 import inspect
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import Annotated, Any, Literal, NamedTuple, get_args, get_origin
 
-from pydantic import BaseModel
+import msgspec
+import tomli
+from typer.main import get_command
 
+from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.isolation.levels import LEVELS
-from chaosctl.analysis.metrics.consistency import LostWrites
+from chaosctl.cli.app import COMMANDS, app
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
-from chaosctl.experiment.toml.docstrings import key_docstrings
-from chaosctl.experiment.values import Duration, duration_text, toml_text
-from chaosctl.faults.link_faults import LinkFault
+from chaosctl.experiment.promises import PROMISES
+from chaosctl.experiment.targets import EntryField, TargetField
+from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
+from chaosctl.experiment.toml.type_hints import dict_value_type, is_duration, is_share, list_item_type, union_members
+from chaosctl.experiment.values import ALLOWS_PERCENTAGE, DurationRange, TomlTable, duration_text, toml_text
+from chaosctl.faults.node_faults import Offset
+from chaosctl.patterns import load_pattern
 from chaosctl.reports.ci import document
-from chaosctl.runner.catalogue import catalogue, load_fault
+from chaosctl.runner.catalogue import catalogue, load_fault, load_workload
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.services.servers.system import load_system
 
 ROOT = Path(__file__).parents[1]
 FOLDER = ROOT / "docs" / "reference"
-CATALOGUE_COLUMNS = {
-    "patterns": ("roles", "own_checks"),
-    "workloads": ("operations",),
-    "checks": (),
-    "metrics": ("unit",),
-}
+SOURCES = sorted((ROOT / "scripts" / "reference").glob("*.md.in"))
+DIRECTIVE = re.compile(r"^@(?P<name>\w+) ?(?P<argument>.*)(?P<lines>(?:\n.+)*)", re.MULTILINE)
+EXAMPLE = re.compile(r"```toml\n(?:# (\S+\.toml)\n)?(.*?)```", re.DOTALL)
+KEY_HEADINGS = ("key", "type", "default", "meaning")
+PROGRAM_BESIDE_SERVER = """\
+[system.services.api]
+start = ["python3", "api.py", "{port:8080}", "redis://{redis:6379}"]
+ready = "http://{listen:8080}/health"
+operations.order = { post = "/orders/{id}" }
+
+"""
+"""Completes the example of Redis, the one server that cannot be tested alone."""
+TYPE_NAMES = (
+    (str, "string"),
+    (int, "integer"),
+    (float, "number"),
+    (bool, "boolean"),
+    (Any, "any value"),
+    (Offset, "duration"),
+    (DurationRange, "duration or [range](experiment.md#types-of-values)"),
+    (TargetField, "[target](faults.md#targets)"),
+    (EntryField, "[target](faults.md#targets)"),
+    (model.Latency, "duration or [distribution](network.md#latency)"),
+    (model.When, "[trigger](faults.md#when)"),
+    (model.Match, "[table](faults.md#match)"),
+    (model.RequestTable, "[request](services.md#a-request-of-a-service)"),
+)
 
 
-def pages() -> dict[str, str]:
-    """Return the text of each page, by the name of its file."""
-    return {
-        source.stem: re.sub(
-            r"(?m)^@(.+)", lambda line: "\n".join(_expand(*line[1].split())).strip(), source.read_text("utf-8")
-        )
-        for source in (ROOT / "scripts" / "reference").glob("*.md.in")
-    }
+class Key(NamedTuple):
+    """A row in a table of keys."""
 
-
-def _expand(directive: str, name: str = "") -> list[str]:
-    if directive == "file":
-        return [(ROOT / name).read_text("utf-8")]
-    if directive == "lost-writes":
-        return _prose(LostWrites)
-    if directive == "keys":
-        table = getattr(model, name)
-        key_rows = [(f"`{key}`", default, text) for key, default, text in _own_keys(table)]
-        return [*_prose(table), "", *_table(("key", "default", "meaning"), key_rows)]
-    if directive == "faults":
-        lines = _describe_fault(LinkFault)
-        for kind in catalogue().faults:
-            lines += [f"### {kind}", "", *_describe_fault(load_fault(kind))]
-        return lines
-    columns = CATALOGUE_COLUMNS[name]
-    rows = [
-        (f"`{entry.name}`", entry.text.partition("\n")[0], *(_cell(getattr(entry, column)) for column in columns))
-        for entry in catalogue_entries(name)
-    ]
-    lines = _table(("name", "meaning", *(column.replace("_", " ") for column in columns)), rows)
-    if name == "checks":
-        lines.append("The levels of `isolation`: " + ", ".join(f"`{level}`" for level in LEVELS) + ".")
-    return lines
-
-
-def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
-    """Return the lines of a Markdown table. A `|` would end its cell, even inside code."""
-    heading, *body = ("| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in (headings, *rows))
-    return [heading, "|---" * len(headings) + "|", *body, ""]
-
-
-def _describe_fault(kind: type[BaseModel]) -> list[str]:
-    keys = [f"- `{key}`: {text}" for key, _, text in _own_keys(kind)]
-    return [*_prose(kind), "", *keys, ""] if keys else [*_prose(kind), ""]
-
-
-def _own_keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
-    """Yield key, default and meaning of each key of a table, unless the page explains it for a parent class."""
-    parent = next(
-        (each for each in table.__mro__[1:] if each in (LinkFault, model.FaultTable, model.RequestTable)), None
-    )
-    inherited = key_docstrings(parent) if parent else {}
-    texts, types = key_docstrings(table), get_type_hints(table, include_extras=True)
-    for name, field in table.model_fields.items():
-        key = field.alias or name
-        if key in texts and texts[key] != inherited.get(key):
-            value = field.default
-            if types[name] is Duration and isinstance(value, float):
-                value = duration_text(value)
-            yield key, "required" if field.is_required() else _cell(value), " ".join(texts[key].split())
-
-
-def _cell(value: Any) -> str:
-    if value in (None, "", [], {}) or isinstance(value, BaseModel):
-        return ""
-    if isinstance(value, list | dict):
-        return ", ".join(value)
-    return value if isinstance(value, str) else f"`{toml_text(value)}`"
-
-
-def _prose(thing: Any) -> list[str]:
-    return (inspect.getdoc(thing) or "").splitlines()
+    table: type[model.Table]
+    attribute: str
+    path: tuple[str | int, ...]
+    """Where the key is, or would be, in `file`."""
+    file: TomlTable
+    """The example above the table."""
+    example: str
+    default: str
+    meaning: str
 
 
 def main() -> None:
@@ -114,6 +96,273 @@ def main() -> None:
         (FOLDER / name).write_text(text, encoding="utf-8")
     schema = json.dumps(document.schema(), indent=2) + "\n"
     (ROOT / "schemas" / "report.schema.json").write_text(schema, encoding="utf-8")
+
+
+def pages() -> dict[str, str]:
+    """Return the text of each page, by the name of its file."""
+    texts = {}
+    for source in SOURCES:
+        text = DIRECTIVE.sub(lambda directive: "\n\n".join(_expand(directive)), source.read_text("utf-8"))
+        texts[source.stem] = f"{text}\n<!-- Generated by `make docs`. Edit scripts/reference/{source.name}. -->\n"
+    return texts
+
+
+def examples(text: str) -> Iterator[tuple[str, TomlTable]]:
+    """Yield each TOML example of a page as a whole file, with its name if it has one."""
+    whole: TomlTable = {}
+    for name, block in EXAMPLE.findall(text):
+        if name:
+            whole = tomli.loads(block)
+        yield name, _merged(whole, tomli.loads(block))
+
+
+def keys(directive: re.Match[str]) -> Iterator[Key]:
+    """Yield the rows of a `@keys` directive."""
+    *_, (_, file) = examples(directive.string[: directive.start()])
+    for line in directive["lines"].strip().splitlines():
+        example, _, default_on_page = line.partition("  # ")
+        steps = f"{directive['argument']}.{example.partition(' = ')[0]}".strip(".").split(".")
+        path = tuple(int(step) if step.isdigit() else step for step in steps)
+        table = _table_at(path[:-1], file)
+        attribute = attribute_of(table, steps[-1])
+        field = table.model_fields[attribute]
+        meaning, default = _split_default(key_docstrings(table)[steps[-1]])
+        if field.is_required():
+            declared = "required"
+        else:
+            declared = _default_text(field.get_default(call_default_factory=True), field.rebuild_annotation())
+        yield Key(table, attribute, path, file, example, default_on_page or default or declared, meaning)
+
+
+def attribute_of(table: type[model.Table], key: str) -> str:
+    """Return the name of the field that holds a key."""
+    return {field.alias or name: name for name, field in table.model_fields.items()}[key]
+
+
+def _expand(directive: re.Match[str]) -> Iterable[str]:
+    """Return the paragraphs that replace a directive."""
+    argument = directive["argument"]
+    writers = {
+        "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
+        "fault": lambda: [inspect.getdoc(load_fault(argument))],
+        "python": lambda: [f"```python\n{(ROOT / argument).read_text('utf-8')}```"],
+        "commands": _commands,
+        "patterns": _patterns,
+        "workloads": _workloads,
+        "servers": _servers,
+        "checks": _checks,
+        "levels": lambda: [f"### {name}\n\n{describe_check(name)}" for name in LEVELS],
+        "metrics": _metrics,
+        "promises": lambda: [_table(("promise", "what it allows", "workloads"), map(_promise_row, PROMISES))],
+    }
+    return writers[directive["name"]]()
+
+
+# Keys and options.
+
+
+def _merged(whole: TomlTable, part: TomlTable) -> TomlTable:
+    shared = [key for key in part if isinstance(part[key], dict) and isinstance(whole.get(key), dict)]
+    return whole | part | {key: _merged(whole[key], part[key]) for key in shared}
+
+
+def _table_at(path: Sequence[Any], value: Any) -> type[model.Table]:
+    """Return the class of the table at this path of a parsed file."""
+    table: Any = model.Experiment
+    for step in path:
+        value = value[step] if isinstance(step, int) else value.get(step, {})
+        item = list_item_type(table) or dict_value_type(table)
+        table = item or union_members(table.model_fields[attribute_of(table, step)].annotation)[0]
+        if table is model.FaultTable:
+            table = load_fault(value["kind"])
+        elif table is model.Latency:
+            table = model.DISTRIBUTIONS[value["distribution"]]
+    return table
+
+
+def _key_row(key: Key) -> tuple[str, ...]:
+    annotation = key.table.model_fields[key.attribute].rebuild_annotation()
+    if key.attribute == "kind":  # The class of a fault allows only its own kind.
+        annotation = str
+    elif key.table is model.Threshold and key.attribute in ("min", "max"):  # Loading converts their units.
+        annotation = float | str
+    name = key.example.partition(" = ")[0]
+    return f"`{name}`", _type_text(annotation), key.default, f"{key.meaning}<br>Example: `{key.example}`"
+
+
+def _options(header: str, options: type[msgspec.Struct], without: str = "") -> Iterator[str]:
+    """Yield an example that begins with `header` and spells out the defaults, and then the table of the options."""
+    lines, rows = [header], []
+    for field in msgspec.structs.fields(options):
+        if field.name == without:
+            continue
+        value = field.default_factory() if field.default is msgspec.NODEFAULT else field.default
+        meaning, default = _split_default(option_docstrings(options)[field.name])
+        rows.append((f"`{field.name}`", _type_text(field.type), default or _default_text(value, field.type), meaning))
+        if value is not None and not default:
+            lines.append(f"{field.name} = {_value_text(value, field.type)}")
+    if rows:
+        yield "\n".join(["```toml", *lines, "```"])
+        yield _table(("option", *KEY_HEADINGS[1:]), rows)
+
+
+def _split_default(docstring: str) -> tuple[str, str]:
+    meaning, _, default = " ".join(docstring.split()).partition("Default: ")
+    return meaning.strip(), default.removesuffix(".")
+
+
+def _default_text(value: Any, annotation: Any) -> str:
+    return "none" if value in (None, "", [], (), {}) else f"`{_value_text(value, annotation)}`"
+
+
+def _value_text(value: Any, annotation: Any) -> str:
+    return toml_text(duration_text(value) if is_duration(annotation) or annotation == Offset else value)
+
+
+def _type_text(annotation: Any) -> str:
+    """Return a type in the words of experiment.md, such as "integer (≥ 1)"."""
+    return " or ".join(dict.fromkeys(map(_member_text, union_members(annotation))))
+
+
+def _member_text(member: Any) -> str:
+    if name := next((name for known, name in TYPE_NAMES if known == member), None):
+        return name
+    if is_duration(member):
+        return "duration"
+    origin, arguments = get_origin(member), get_args(member)
+    if origin is Annotated:
+        name = "share" if is_share(member) or ALLOWS_PERCENTAGE in arguments else _type_text(arguments[0])
+        signs = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
+        limits = [(sign, getattr(each, bound, None)) for bound, sign in signs.items() for each in arguments[1:]]
+        bounds = ", ".join(f"{sign} {limit}" for sign, limit in limits if limit is not None)
+        bounds = re.sub(r"≥ (.+), ≤", r"\1 to", bounds).replace(str(2**63 - 1), "2⁶³ - 1")
+        return f"{name} ({bounds})" if bounds else name
+    if origin is Literal:
+        return " or ".join(f"`{toml_text(choice)}`" for choice in arguments)
+    if origin in (list, tuple):
+        return "list of " + re.sub(r"^\[?\w+", r"\g<0>s", _type_text(arguments[0]))
+    return "table"
+
+
+# The catalogue.
+
+
+def _commands() -> Iterator[str]:
+    yield _table(("command", "purpose"), ((_link(name), entry.short_help) for name, entry in COMMANDS.items()))
+    for name in COMMANDS:
+        command = get_command(app).get_command(None, name)
+        context = command.context_class(command)
+        yield f"### {name}"
+        yield f"Usage: `chaosctl {name} {' '.join(command.collect_usage_pieces(context))}`"
+        for paragraph in command.help.split("\n\n"):
+            example = paragraph.removeprefix("Example: ")
+            yield (
+                f"```sh\n{example}\n```"
+                if example != paragraph
+                else re.sub(r"(?<!\S)--\w[\w-]*", r"`\g<0>`", paragraph)
+            )
+        rows = []
+        for option in command.params:
+            if option.param_type_name == "option" and not option.hidden:
+                meaning, default = _split_default(option.help)
+                declared = "required" if option.required else "off" if option.default is False else option.default
+                rows.append((f"`{option.get_help_record(context)[0]}`", default or str(declared or "not set"), meaning))
+        if rows:
+            yield _table(("option", "default", "meaning"), rows)
+
+
+def _patterns() -> Iterator[str]:
+    yield _table(("pattern", "what it is"), ((_link(each.name), _summary(each.text)) for each in _entries("patterns")))
+    for entry in _entries("patterns"):
+        pattern = load_pattern(entry.name)
+        placement = pattern.place(["n1", "n2", "n3"], {})
+        yield f"## {entry.name}"
+        yield entry.text.replace(pattern.summary, f"{pattern.summary}.")
+        header = f'# {entry.name}.toml\n[system]\npattern = "{entry.name}"\n\n[system.options]'
+        yield from _options(header, pattern.options)
+        facts = {
+            "Roles": ", ".join(f"`{role}` ({', '.join(nodes)})" for role, nodes in placement.items()),
+            "Workloads": ", ".join(_link(name, "workloads.md") for name in entry.workloads),
+            "Checks": ", ".join(_link(name, "checks.md") for name in entry.checks),
+            "Time to recover": f"{pattern.grace:g} s",
+            "Time to settle": f"{pattern.settle or 0:g} s",
+        }
+        yield "\n".join(f"- **{label}:** {text}" for label, text in facts.items())
+        if entry.broken:
+            yield _table(("broken variant", "its bug"), ((f"`{name}`", text) for name, text in entry.broken.items()))
+
+
+def _workloads() -> Iterator[str]:
+    entries = [entry for entry in _entries("workloads") if entry.operations]  # The others are chosen by chaosctl.
+    users = {each.name: [one.name for one in _entries("patterns") if each.name in one.workloads] for each in entries}
+    rows = ((_link(each.name), _names(each.operations), _names(users[each.name]) or "your own") for each in entries)
+    yield _table(("workload", "operations", "patterns"), rows)
+    for entry in entries:
+        yield from (f"### {entry.name}", entry.text)
+        header = f'[workload]\nkind = "{entry.name}"\n\n[workload.options]'
+        yield from _options(header, load_workload(entry.name).Options, without="retry")
+
+
+def _servers() -> Iterator[str]:
+    for name in SYSTEMS:
+        server = load_system(name)
+        yield from (f"### {name}", inspect.getdoc(server))
+        if server.workloads:
+            yield f"Workloads: {', '.join(_link(workload, 'workloads.md') for workload in server.workloads)}."
+        if server.defaults:
+            defaults = _names(f"{key} = {toml_text(value)}" for key, value in server.defaults.items())
+            yield f"When it is tested or has replicas, it has these defaults: {defaults}."
+        table = "system.service" if server.workloads else f"system.services.{name}"
+        header = f'# {name}.toml\n{"" if server.workloads else PROGRAM_BESIDE_SERVER}[{table}]\nkind = "{name}"'
+        yield from _options(f"{header}\n\n[{table}.options]", server.Options)
+
+
+def _checks() -> Iterator[str]:
+    for name in sorted(set(catalogue().all_checks) - set(LEVELS)):
+        yield from (f"### {name}", describe_check(name))
+        if users := [_link(each.name, "patterns.md") for each in _entries("patterns") if name in each.checks]:
+            yield f"Checked for {', '.join(users)}."
+
+
+def _metrics() -> Iterator[str]:
+    rows = []
+    for entry in _entries("metrics"):
+        selectors = ", ".join(entry.dimensions) or "none"
+        rows.append((_link(entry.name), entry.unit.replace("1/s", "per second"), entry.better or "neither", selectors))
+    yield _table(("metric", "unit", "better", "can be narrowed by"), rows)
+    for entry in _entries("metrics"):
+        yield from (f"### {entry.name}", entry.text)
+
+
+def _promise_row(name: str) -> tuple[str, ...]:
+    return f"`{name}`", PROMISES[name].allows, _names(PROMISES[name].workloads or ()) or "all"
+
+
+_entries = cache(catalogue_entries)
+
+
+# Markdown.
+
+
+def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a Markdown table. A `|` would end its cell, even inside code."""
+    lines = []
+    for row in (headings, *rows):
+        cells = (" ".join(cell.split()).replace("|", "\\|") for cell in row)
+        lines.append(f"| {' | '.join(cells)} |")
+    return "\n".join([lines[0], "|---" * len(headings) + "|", *lines[1:]])
+
+
+def _link(name: str, page: str = "") -> str:
+    return f"[`{name}`]({page}#{name})"
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def _summary(text: str) -> str:
+    return text.partition("\n")[0]
 
 
 if __name__ == "__main__":

@@ -19,11 +19,11 @@ class Command(Fault):
 
     kind: Literal["command"] = "command"
     start: list[str] = Field(min_length=1)
-    """Program and arguments, such as `["docker", "network", "disconnect", "net", "kv1"]`."""
+    """The program and arguments that start the fault."""
     end: list[str] = Field(default_factory=list)
-    """Program and arguments that undo it."""
+    """The program and arguments that undo the fault."""
     timeout: Duration = Field(10.0, gt=0)
-    """Longest time that each of the two may take."""
+    """How long each of the two commands may take."""
 
     def target_kinds(self) -> tuple[str, ...]:
         """Return no kinds of target: the command chooses its own."""

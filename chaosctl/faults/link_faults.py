@@ -55,15 +55,16 @@ class LinkFault(Fault):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     source: TargetField | None = Field(None, alias="from")
-    """Sender or senders: nodes, a region with its clients, `clients`, or one client, such as `c1`."""
+    """The senders: nodes, a region with its clients, `clients`, or one client such as `c1`. Default: every sender."""
     dest: TargetField | None = Field(None, alias="to")
-    """Receiver or receivers, like `from`. If either end is drawn, as `random` is, the two are different nodes."""
+    """The receivers, written like `from`. If either end is random, chaosctl picks two different nodes. Default: every
+    receiver."""
     message: str | None = None
-    """Only messages of this type."""
+    """Affects only the messages of this type. Default: every type."""
     match: Match | None = None
-    """Only some of these messages, such as the third one."""
+    """Affects only certain messages, such as the third one of a type."""
     until: When | None = None
-    """Ends at a message, event or point."""
+    """Ends the fault at a message, an event or a point in the code."""
 
     @field_validator("match")
     @classmethod
@@ -213,16 +214,18 @@ class Delay(LinkFault):
 
     kind: Literal["delay"] = "delay"
     amount: DurationRange | None = None
-    """Delay, or a range such as `{ random = ["10ms", "50ms"] }`."""
+    """The extra time that each message takes."""
     latency: Latency | None = None
-    """Distribution of the delay, in place of `amount`."""
+    """Draws the extra time from a distribution, in place of `amount`."""
     race: Race | None = None
-    """In a trial: holds the message until a second request has ended, or waits for a lock. That is the same request
-    (`twice`), the same one of another copy of the scenario (`two-users`), or another one (`together`)."""
+    """In a trial: holds the message until a second request has ended or waits for a lock. The second request is the
+    same one again (`twice`), the same one from another user (`two-users`), or a different one (`together`)."""
     other_request: str | None = Field(None, alias="with")
-    """For `race = "together"`: a request up to two before or after it. Default: one sent at the same time."""
+    """The second request for `race = "together"`. It may be up to two places earlier or later in the scenario. Default:
+    one that the scenario sends at the same time."""
     until: When | Until | None = None  # type: ignore[assignment]  # Only a delay can wait for these.
-    """Ends at a message, event or point. In a trial, a word holds the message until that has happened."""
+    """Ends the delay at a message, event or point. In a trial, a word such as `timeout` holds the message until that
+    has happened."""
 
     @model_validator(mode="after")
     def _check_amount(self) -> Self:
@@ -279,7 +282,7 @@ class Reorder(LinkFault):
     probability: Share = Field(0.5, gt=0, le=1)
     """Share of messages that are delayed."""
     window: Duration = 0.01
-    """Longest delay. The shortest is half of it."""
+    """The longest delay. Each delay is between half of this time and all of it."""
 
     def impose(self, effect: Effect) -> None:
         effect.reorder = self.probability
@@ -294,10 +297,11 @@ class Reset(LinkFault):
 
     kind: Literal["reset"] = "reset"
     probability: Share = Field(1.0, gt=0, le=1)
-    """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
+    """The chance of a reset each time that a connection carries data. With less than 1, resets can also hit the middle
+    of a transaction."""
     burst: int | None = Field(None, ge=2)
-    """Only this many resets per link, at messages of requests, within 10 s. Connections can be opened in between, so a
-    pool that leaks one per error runs empty. With only `when`, it hits the messages that are like the trigger."""
+    """Limits the fault to this many resets per link, within 10 s, at messages that belong to requests. New connections
+    succeed in between, so a pool that leaks one connection per error runs empty."""
     until: When | Literal["takeover"] | None = None  # type: ignore[assignment]  # Of these faults, only a reset can.
     """Ends at a message, event or point. In a trial, `takeover` cuts off the replica that sends the message in `when`,
     until another one takes over."""
@@ -351,7 +355,8 @@ class Status(LinkFault):
 
     kind: Literal["status"] = "status"
     status: int = Field(503, ge=400, le=599)
-    """The HTTP status. A mail gets 451 in place of 408, 429 and 5xx, and else 554. SMTP codes such as 550 stay."""
+    """The HTTP status to respond with. For a mail, 408, 429 and 5xx become the SMTP code 451, and other statuses become
+    554. An SMTP code such as 550 is used as it is."""
 
     def aim(self, occurrence: Occurrence, control: Control) -> str | None:
         why_no_target = super().aim(occurrence, control)
@@ -369,11 +374,11 @@ class Status(LinkFault):
 
 
 class Bandwidth(LinkFault):
-    """Limits each link to `bytes_per_second`. Messages queue."""
+    """Limits each link to `bytes_per_second`, so that messages queue up behind each other."""
 
     kind: Literal["bandwidth"] = "bandwidth"
     bytes_per_second: int = Field(ge=1)
-    """Limit of each link."""
+    """How many bytes each link can carry per second."""
 
     def impose(self, effect: Effect) -> None:
         effect.bandwidth = float(self.bytes_per_second)

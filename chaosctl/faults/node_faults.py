@@ -67,19 +67,20 @@ class Crash(NodeFault):
 
     kind: Literal["crash"] = "crash"
     restart_after: DurationRange | None = None
-    """Time until the restart. Default: when the fault ends."""
+    """How long the node stays down. Default: until the fault ends."""
     until: Literal["takeover"] | None = None
-    """In a trial: the replica that sends the message in `when` stays down until another one takes over.
-    With `stepwise` and `target = "leader"`: the same for the leader. `duration` then counts from the takeover."""
+    """Keeps the node down until another one takes over. This needs a trial, or `stepwise` with `target = "leader"`,
+    where `duration` then counts from the takeover."""
     disk: DiskAfterCrash = "keep"
-    """`lose-unsynced`: a power cut, which only synced writes survive. Patterns lose the others in every crash.
-    `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
+    """What happens to the node's disk. `lose-unsynced` is a power cut, which only synced writes survive. A pattern
+    loses its unsynced writes even with `keep`. `lose-tail` also loses the last syncs, and `wipe` empties the disk."""
     lost: int = Field(1, ge=1, le=MAX_LOST_SYNCS)
     """With `lose-tail`: how many syncs are lost."""
     signal: Literal["KILL", "TERM"] = "KILL"
-    """`TERM` asks a service to stop, as a deployment does. It gets requests until it ends, and only then restarts."""
+    """`TERM` asks a service to stop, as a deployment does. The service keeps getting requests until it exits, and
+    restarts only then."""
     kill_after: Duration = Field(10.0, gt=0)
-    """With `TERM`: time after which a service that has not ended is killed."""
+    """With `TERM`: how long the service may take to exit before chaosctl kills it."""
 
     @field_validator("disk", mode="before")
     @classmethod
@@ -136,19 +137,20 @@ class Crash(NodeFault):
 
 
 class Pause(NodeFault):
-    """Stops nodes for `duration`. Their clocks continue, and messages wait for them."""
+    """Freezes nodes for `duration`, like a long garbage collection. Their clocks go on, and messages wait for them."""
 
     kind: Literal["pause"] = "pause"
     until: Literal["takeover"] | None = None
-    """In a trial: the replica that sends the message in `when` stays paused until another one takes over.
-    With `stepwise` and `target = "leader"`: the same for the leader. `duration` then counts from the takeover."""
+    """Keeps the node paused until another one takes over. This needs a trial, or `stepwise` with `target = "leader"`,
+    where `duration` then counts from the takeover."""
     race: Race | None = None
-    """With `until`: the new leader also gets a second request, as in a `delay`, before the old one goes on."""
+    """In a trial with `until`: sends a second request to the new leader before the old one resumes, as for a
+    `delay`."""
     other_request: str | None = Field(None, alias="with")
-    """For `race = "together"`: that request."""
+    """The second request for `race = "together"`."""
     head_start: Duration = 0.0
-    """The nodes are also isolated from the others, and resume this long before that ends. So an old leader meets its
-    clients before it hears of the new leader."""
+    """Also isolates the nodes, and resumes them this long before the isolation ends. An old leader then serves its
+    clients before it can hear of the new leader."""
 
     @model_validator(mode="after")
     def _check_head_start(self) -> Self:
@@ -242,9 +244,10 @@ class Clock(NodeFault):
 
     kind: Literal["clock"] = "clock"
     offset: Offset = 0.0
-    """How far the clock is ahead. `"-5s"` is behind."""
+    """How far the clock jumps ahead. A negative value sets it back."""
     drift: Share = Field(0.0, gt=-1)
-    """How much faster it runs. 0.1 is a tenth faster, and timeouts end earlier too."""
+    """How much faster the clock runs. With 0.1 it gains one second in ten, so the node's timeouts expire earlier
+    too."""
 
     def pattern_only_key(self) -> str:
         return "kind"
@@ -268,17 +271,17 @@ class Clock(NodeFault):
 
 
 class Disk(NodeFault):
-    """Makes disks slow or full, or makes a sync fail. A failed sync kills the node.
+    """Makes disks slow or full, or makes a sync fail.
 
-    The node starts again when the fault ends. `full` can also fill the disk of a database server (needs root).
-    A service can only have `slow`.
+    A failed sync kills the node, which starts again when the fault ends. `full` can also fill the disk of a database
+    server, which needs root. Only patterns support the modes other than `slow`.
     """
 
     kind: Literal["disk"] = "disk"
     mode: Literal["slow", "fsync-error", "full"]
-    """`slow`, `fsync-error` or `full`."""
+    """What is wrong with the disk: `slow`, `fsync-error` or `full`."""
     sync: Duration | None = None
-    """With `slow`: additional time of each sync. The sync of a service waits at most until the fault ends."""
+    """With `slow`: the extra time that each sync takes."""
 
     def pattern_only_key(self) -> str:
         return "kind"
@@ -356,9 +359,9 @@ class Operator(NodeFault):
 
     kind: Literal["operator"] = "operator"
     command: str
-    """Name of the command."""
+    """The command, which the pattern must know."""
     arguments: dict[str, str] = Field(default_factory=dict)
-    """Its arguments."""
+    """The arguments of the command, by name."""
 
     def pattern_only_key(self) -> str:
         return "kind"

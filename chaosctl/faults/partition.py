@@ -44,40 +44,40 @@ class _Layout(NamedTuple):
 
 
 class Partition(Fault):
-    """Separates nodes: `groups = [["leader", "random"], ["rest"]]`, or a `shape`.
+    """Splits the network: into `groups = [["leader", "random"], ["rest"]]`, or in a `shape`.
 
-    Clients are on the side of the node that they talk to. Nodes that no group names form one more group. A node in two
-    groups connects both: `groups = [["n1", "n2"], ["n2", "n3"]]`. Services such as `lin-kv` are on the side of the
-    largest group, unless the fault names them.
-
-    A region takes its clients with it. If these have no serving node beside them, and the fault does not name their
-    region, they are with the nodes that it does not name either.
+    Nodes reach each other only within a group, and clients stay on the side of their node. The nodes that no group
+    names form one more group. A node may be in two groups, and then reaches both. These are the shapes:
 
     - `isolate`: each `target` is alone. The nodes of a region stay together.
     - `one-way`: messages from `from` to `to` are lost. The other direction works.
     - `link`: `from` and `to` cannot reach each other, but both reach all other nodes. The default of each is `random`.
-    - `bridge`: two halves. Only `target` reaches both.
+    - `bridge`: the nodes form two halves, and only `target` reaches both.
     - `star`: each node reaches only `target`.
     - `chain`: each node reaches only its neighbours. `target` is the first node.
     - `ring`: each node reaches a majority, but no two nodes reach the same one.
 
     Without `target`, chaosctl chooses a random node.
+
+    A region takes its clients with it. Clients in a region without a serving node stay with the remaining nodes, unless
+    the fault names their region. Maelstrom's stores, such as `lin-kv`, stay with the largest group, unless the fault
+    names them.
     """
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     kind: Literal["partition"] = "partition"
     groups: list[list[EntryField]] | None = Field(None, min_length=1)
-    """Nodes that still reach each other."""
+    """The sides of the partition, each as a list of nodes. `rest` stands for the nodes that no earlier group has."""
     shape: Literal["one-way", "link", "isolate", "bridge", "ring", "star", "chain"] | None = None
-    """`one-way`, `link`, `isolate`, `bridge`, `ring`, `star` or `chain`."""
+    """A ready-made layout, in place of `groups`."""
     source: TargetField | None = Field(None, alias="from")
-    """With `one-way`: senders whose messages are lost. With `link`: one end."""
+    """With `one-way`: the senders whose messages are lost. With `link`: one end of the link."""
     dest: TargetField | None = Field(None, alias="to")
-    """With `one-way`: receivers that miss them. With `link`: the other end."""
+    """With `one-way`: the receivers that miss the messages. With `link`: the other end."""
     until: Literal["takeover"] | None = None
-    """With `stepwise`, `shape = "isolate"` and `target = "leader"`: it lasts until another node leads and the old
-    leader has stepped down. It then goes on for as long again, or for `duration` if that is longer."""
+    """Isolates the leader until another node leads and the old leader has stepped down, and then for as long again, or
+    for `duration` if that is longer. This needs `stepwise`, `shape = "isolate"` and `target = "leader"`."""
 
     @model_validator(mode="after")
     def _check_one_shape(self) -> Self:

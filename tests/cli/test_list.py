@@ -91,7 +91,7 @@ def test_each_folder_has_a_starred_experiment():
 
 def test_page_of_a_name_shows_its_keys():
     page = run_list("faults", "crash").stdout
-    assert "restart_after  Time until the restart" in page
+    assert "restart_after  How long the node stays down" in page
     assert "partition" not in page
 
 

@@ -1,13 +1,156 @@
-"""docs/reference/ is up to date."""
+"""docs/reference/ has every key, its examples load, and its defaults are those that a run gets."""
 
+import copy
+import re
 import sys
+from functools import cache, reduce
 from pathlib import Path
+
+import jsonschema
+import pytest
+import tomli
+
+from chaosctl.experiment import model
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.schema import APPLICATION_TABLES, TABLES, schema
+from chaosctl.experiment.values import parse_duration, toml_assignments
+from chaosctl.runner.catalogue import catalogue, load_fault
+from chaosctl.runner.plan import make_plan
+from chaosctl.search.baseline_changes import DEFAULT_TOLERANCE
+from chaosctl.support.errors import BadInput
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import write_reference
 
+SOURCES = {source.stem: source for source in write_reference.SOURCES}
+LOADABLE_PAGES = sorted(set(SOURCES) - {"compose.md"})  # Loading a Compose project needs Docker.
+RESOLVED_AFTER_LOADING = {
+    ("grace",): lambda plan: plan.grace_s,
+    ("settle",): lambda plan: plan.settle_s,
+    ("recovery_timeout",): lambda plan: plan.recovery_timeout_s,
+    ("workload", "timeout"): lambda plan: plan.experiment.workload.timeout,
+    ("network", "latency"): lambda plan: plan.experiment.network.latency.mean,
+    ("expect", "tolerance"): lambda _: DEFAULT_TOLERANCE,
+}
+
 
 def test_the_reference_is_up_to_date():
     written = {page.name: page.read_text("utf-8") for page in write_reference.FOLDER.iterdir()}
     assert written == write_reference.pages(), "python scripts/write_reference.py"
+
+
+def test_the_index_links_every_page():
+    assert [page for page in SOURCES if f"]({page})" not in _text("README.md")] == ["README.md"]
+
+
+def test_every_key_has_a_row():
+    def declaration(table, attribute):
+        return next(each for each in table.__mro__ if attribute in each.__annotations__), attribute
+
+    faults = [load_fault(kind) for kind in catalogue().faults]
+    tables = [model.Experiment, *TABLES, *APPLICATION_TABLES, *faults, *model.DISTRIBUTIONS.values()]
+    declared = {declaration(table, attribute) for table in tables for attribute in table.model_fields}
+    documented = {declaration(key.table, key.attribute) for page in SOURCES for key in _keys(page)}
+
+    # These have a section in place of a row.
+    headers = re.findall(r"^\| \[`\[+(\w+)", _text("experiment.md"), re.MULTILINE)
+    documented |= {(model.Experiment, header) for header in headers}
+    documented |= {(model.SystemTable, "short_form"), (model.SystemTable, "services")}
+    documented |= {
+        (load_fault(kind), "kind")
+        for page in SOURCES
+        for kind in re.findall(r"@fault (\S+)", SOURCES[page].read_text("utf-8"))
+    }
+    documented |= {(table, "distribution") for table in model.DISTRIBUTIONS.values()}
+    assert declared - documented == {(model.ServiceTable, "container")}  # Only chaosctl writes it.
+
+
+def test_an_editor_accepts_the_example_of_every_key():
+    validator = jsonschema.Draft202012Validator(schema(catalogue()))
+    for page in SOURCES:
+        for key in _keys(page):
+            file = _with(key, _parse(key.example.partition(" = ")[2]))
+            assert validator.is_valid({key.path[0]: file[key.path[0]]}), f"{page}: {key.example}"
+
+
+@pytest.mark.parametrize("page", LOADABLE_PAGES)
+def test_examples_load_and_get_the_documented_defaults(page, monkeypatch):
+    """Each key is taken out of the example above its table. A default in mere words is not compared."""
+    monkeypatch.setenv("PASSWORD", "not-a-real-password")
+    for script in re.findall(r'"(\w+\.py)"', _text(page)):
+        Path(script).touch()
+    _plan.cache_clear()  # Each page must write its own files, because one example may name another.
+    errors = []
+    for name, file in write_reference.examples(_text(page)):
+        if isinstance(error := _plan(_toml(file), name or "part.toml"), BadInput):
+            errors.append(str(error))
+    errors += [f"{key.path}, {key.default}: {error}" for key in _keys(page) if (error := _default_error(key))]
+    assert not errors, "\n".join(errors)
+
+
+def _default_error(key):
+    plan = _plan(_toml(_with(key, None)), "part.toml")
+    if isinstance(plan, BadInput):
+        return None if "required" in key.default else str(plan)
+    if key.default == "required":
+        return "the file loads without it"
+    if key.default.startswith("none"):
+        return _value(plan, key.path)
+    if literal := re.match(r"`(.+?)`", key.default):
+        actual, documented = _value(plan, key.path), _parse(literal[1])
+        if isinstance(actual, float) and isinstance(documented, str):
+            documented = parse_duration(documented)
+        return None if actual == documented else f"it is {actual}"
+    return None
+
+
+def _value(plan, path):
+    def child(parent, step):
+        if step == "service" and isinstance(parent, model.SystemTable):
+            return parent.services[step]
+        if isinstance(parent, model.Table):
+            return getattr(parent, write_reference.attribute_of(type(parent), step))
+        return parent[step]
+
+    resolve = RESOLVED_AFTER_LOADING.get(path)
+    return resolve(plan) if resolve else reduce(child, path, plan.experiment)
+
+
+@cache
+def _plan(text, name):
+    """Return the plan of a file, or the error that rejects it."""
+    Path(name).write_text(text, "utf-8")
+    try:
+        return make_plan(load_file(name, catalogue()), seed=1)
+    except BadInput as error:
+        return error
+
+
+def _with(key, value):
+    """Return the example above a key's table with this value for the key, or without the key if the value is None."""
+    file = table = copy.deepcopy(key.file)
+    for step in key.path[:-1]:
+        table = table[step] if isinstance(step, int) else table.setdefault(step, {})
+    table[key.path[-1]] = value
+    if value is None:
+        del table[key.path[-1]]
+    return file
+
+
+@cache
+def _keys(page):
+    directives = write_reference.DIRECTIVE.finditer(SOURCES[page].read_text("utf-8"))
+    return [key for each in directives if each["name"] == "keys" for key in write_reference.keys(each)]
+
+
+def _text(page):
+    return (write_reference.FOLDER / page).read_text("utf-8")
+
+
+def _parse(value):
+    return tomli.loads(f"value = {value}")["value"]
+
+
+def _toml(file):
+    return "\n".join(toml_assignments(file))

@@ -49,21 +49,23 @@ WORKLOADS_WITH_CONCURRENT_READS = tuple(name for name in COMPARE_BY_WORKLOAD if 
 class LostWrites:
     """Acknowledged writes that the system no longer has at the end, or messages that a broker acknowledged and dropped.
 
-    An element of a set, list, queue or account is lost if a final read lacks it. A read of a register is *stale* if it
-    *misses* a write: one that began after the returned value was acknowledged, and was acknowledged before the read
-    began. A write to a register is lost in these cases:
+    An element of a set, list, queue or account is lost if a final read lacks it. Registers are harder to judge, because
+    a later write may rightly replace a value. We say that a read *misses* a write, and is *stale*, if the write began
+    after the returned value was acknowledged, and was itself acknowledged before the read began. A write to a register
+    is lost in these cases:
 
-    - A final read misses it. Or every node misses it after a crash, and no read returns it again.
-    - Its node reports that it has discarded it (event `discarded`), and no final read returns it.
-    - It lost a conflict, and clients could tell. This rule alone applies if nodes report which values each write
-      replaced (event `replaced`). The *heirs* of a write are itself and the writes that replaced it, directly or not.
-      It is lost if no final read returns an heir, and a stale read returned or missed one.
+    - A final read misses the write. Or every node misses it after a crash, and no read returns it again.
+    - Its node reports that it has discarded the write (event `discarded`), and no final read returns it.
+    - The write lost a conflict, and clients could tell.
 
-    So an overwrite that a linearizable store allows too is no loss, and one key can lose many writes.
+    If nodes report which values each write replaced (event `replaced`), only the last rule applies. chaosctl then looks
+    at the write together with all writes that replaced it, directly or not. The write is lost if no final read returns
+    any of them, and a stale read returned or missed one. So an overwrite that a linearizable store would also allow is
+    no loss, and one key can lose many writes.
 
     A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
-    final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
-    A counter does not show which writes it lacks, so these count for the whole run, and in no phase.
+    final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss. A
+    counter does not show which writes it lacks, so its losses count for the whole run, and in no phase.
     """
 
     depends_on_time: ClassVar[bool] = False

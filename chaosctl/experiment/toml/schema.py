@@ -30,6 +30,7 @@ from chaosctl.experiment.model import (
     Stage,
     SystemTable,
     Threshold,
+    VerifyTable,
     When,
     WorkloadTable,
 )
@@ -56,6 +57,7 @@ TABLES = (
     Match,
     ExpectTable,
     Threshold,
+    VerifyTable,
 )
 """The nested tables of a file, except for faults, latencies and those of an application."""
 

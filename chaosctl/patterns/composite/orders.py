@@ -593,7 +593,7 @@ class OrdersOptions(Options, frozen=True):
     refresh: Interval = 0.05
     """How often a storefront gets new data from the stocks and the other storefronts."""
     expiry: Timeout = 0.3
-    """Maximum age of these data."""
+    """Maximum age of the data that a storefront has from other nodes."""
     request_timeout: Timeout = 0.1
     """Time until an unanswered request is sent again."""
 

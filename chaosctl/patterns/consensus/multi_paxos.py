@@ -595,9 +595,9 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     heartbeat: Interval = 0.02
     """Time between messages of the leader."""
     election_timeout_min: Timeout = 0.1
-    """Shortest time without such a message until a node tries to lead."""
+    """Shortest time without a message from the leader until a node tries to lead."""
     election_timeout_max: Timeout = 0.2
-    """Longest such time. Each node chooses a random time in between."""
+    """Longest election timeout. Each node draws its timeout between the shortest and the longest."""
     retry: Timeout = 0.05
     """Time until a command is submitted again."""
     request_timeout: Timeout = 0.4

@@ -297,7 +297,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     for networks without partitions.
     """
     tie_breaker: str = ""
-    """A node: half of the members is enough if it is among them."""
+    """The node that breaks a tie: exactly half of the members count as a majority if they include it."""
     heartbeat: Interval = 0.02
     """Time between heartbeats of the leader."""
     suspect: Timeout = 0.12

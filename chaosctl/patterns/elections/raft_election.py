@@ -501,7 +501,7 @@ class VoterOptions(Options, frozen=True):
     election_timeout_min: Timeout = 0.1
     """Shortest time without a heartbeat until a node starts an election. Use 10 to 20 message delays."""
     election_timeout_max: Timeout = 0.2
-    """Longest such time. Each node chooses a random time in between."""
+    """Longest election timeout. Each node draws its timeout between the shortest and the longest."""
     pre_vote: bool = True
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True

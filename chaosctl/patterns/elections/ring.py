@@ -321,7 +321,7 @@ class RingOptions(DetectorOptions, frozen=True):
     """How often the leader sends its message round the ring, and when members react to silence."""
 
     heartbeat: Interval = 0.03
-    """Time between these messages."""
+    """Time between the heartbeats that the leader sends round the ring."""
     hop_timeout: Timeout = 0.03
     """A member that does not acknowledge a message by then is skipped until it answers again."""
     request_timeout: Timeout = 0.2

@@ -566,7 +566,7 @@ class EventualOptions(Options, frozen=True):
     handoff: bool = True
     """A node keeps writes for a silent replica and sends them later."""
     handoff_retry: Timeout = 0.1
-    """Time between these attempts."""
+    """Time between the attempts to hand such writes to their replica."""
     request_timeout: Timeout = 0.15
     """Time until a replica counts as silent. After twice this time, the request fails."""
 

@@ -37,7 +37,7 @@ OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
 
 
 class Isolation:
-    """Transactions keep an isolation level. To choose the level, write its name in place of the check's.
+    """Transactions keep an isolation level. To choose the level, use its name as the name of the check.
 
     For example: checks = ["snapshot-isolation"]. The name "isolation" alone means serializable.
 
