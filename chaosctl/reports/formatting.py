@@ -94,9 +94,9 @@ def format_bound(bound: float, unit: str) -> str:
 
 
 def format_number(value: float) -> str:
-    """Format a number with four significant digits. Integers are shown in full."""
-    if value == int(value) and abs(value) < 1e15:
-        return str(int(value))
+    """Format a number with four significant digits. Larger ones are shown in full, without an exponent."""
+    if (value == int(value) or abs(value) >= 1000) and abs(value) < 1e15:
+        return str(round(value))
     return f"{value:.4g}"
 
 

@@ -1,7 +1,7 @@
 """The sentences with which a comparison begins: its largest difference that chance does not explain, and its price.
 
     eventual, which failed the linearizable check, lost 46 acknowledged writes, and multi-paxos none (medians of 9
-    seeds). In return, eventual answered 100 % of the operations on the minority side during faults, and
+    seeds). In return, eventual served 100 % of the operations on the minority side during faults, and
     multi-paxos none.
 
 `search/compare/differences.py` finds the differences. This module chooses among them, and words them.
@@ -48,7 +48,7 @@ MIN_PRICE = 0.3
 """A disadvantage with a smaller `_size` is left to the table."""
 
 WORDINGS = {
-    "availability": ("answered {} of the operations", "{}"),
+    "availability": ("served {} of the operations", "{}"),
     "throughput": ("completed {} operations per second", "{}"),
     "latency-p50": ("had a median latency of {}", "of {}"),
     "latency-p95": ("had a p95 latency of {}", "of {}"),

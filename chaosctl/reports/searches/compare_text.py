@@ -410,7 +410,7 @@ def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> 
         return []
     lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
     axis = timeline.ticks(timeline.Axis(windows, windows * to_ns(document["window_s"])))
-    key = f"Operations over time: {symbols.levels[-1]} all answered  {symbols.outage} none answered"
+    key = f"Operations over time: {symbols.levels[-1]} all served  {symbols.outage} none served"
     if any(series["kind"] == "anomaly" for series in every_series):
         key += "  x seen in some seed"
     return ["", key, *lines, " " * label_width + axis]

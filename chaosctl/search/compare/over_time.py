@@ -55,7 +55,7 @@ class Timeline(msgspec.Struct):
 
 def window_length_ns(end_ns: int) -> int:
     """Return a round length, because faults begin at round times, and an outage must not seem to precede its fault."""
-    lengths_ns = (size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500))
+    lengths_ns: Iterator[int] = (size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500))
     return next(length_ns for length_ns in lengths_ns if end_ns <= MAX_WINDOWS * length_ns)
 
 
