@@ -19,10 +19,10 @@ tests/cli/test_reference.py loads the examples, and compares the documented defa
 import inspect
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple, get_args, get_origin
+from typing import Annotated, Any, Literal, NamedTuple, cast, get_args, get_origin
 
 import msgspec
 import tomli
@@ -142,9 +142,9 @@ def attribute_of(table: type[model.Table], key: str) -> str:
 def _expand(directive: re.Match[str]) -> Iterable[str]:
     """Return the paragraphs that replace a directive."""
     argument = directive["argument"]
-    writers = {
+    writers: dict[str, Callable[[], Iterable[str]]] = {
         "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
-        "fault": lambda: [inspect.getdoc(load_fault(argument))],
+        "fault": lambda: [inspect.getdoc(load_fault(argument)) or ""],
         "python": lambda: [f"```python\n{(ROOT / argument).read_text('utf-8')}```"],
         "commands": _commands,
         "patterns": _patterns,
@@ -177,7 +177,7 @@ def _table_at(path: Sequence[Any], value: Any) -> type[model.Table]:
             table = load_fault(value["kind"])
         elif table is model.Latency:
             table = model.DISTRIBUTIONS[value["distribution"]]
-    return table
+    return cast("type[model.Table]", table)
 
 
 def _key_row(key: Key) -> tuple[str, ...]:
@@ -249,8 +249,9 @@ def _member_text(member: Any) -> str:
 
 def _commands() -> Iterator[str]:
     yield _table(("command", "purpose"), ((_link(name), entry.short_help) for name, entry in COMMANDS.items()))
+    group: Any = get_command(app)
     for name in COMMANDS:
-        command = get_command(app).get_command(None, name)
+        command = group.get_command(None, name)
         context = command.context_class(command)
         yield f"### {name}"
         yield f"Usage: `chaosctl {name} {' '.join(command.collect_usage_pieces(context))}`"
@@ -306,7 +307,7 @@ def _workloads() -> Iterator[str]:
 def _servers() -> Iterator[str]:
     for name in SYSTEMS:
         server = load_system(name)
-        yield from (f"### {name}", inspect.getdoc(server))
+        yield from (f"### {name}", inspect.getdoc(server) or "")
         if server.workloads:
             yield f"Workloads: {', '.join(_link(workload, 'workloads.md') for workload in server.workloads)}."
         if server.defaults:
@@ -338,7 +339,7 @@ def _promise_row(name: str) -> tuple[str, ...]:
     return f"`{name}`", PROMISES[name].allows, _names(PROMISES[name].workloads or ()) or "all"
 
 
-_entries = cache(catalogue_entries)
+_entries: Callable[[str], list[Any]] = cache(catalogue_entries)
 
 
 # Markdown.
