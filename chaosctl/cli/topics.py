@@ -29,7 +29,7 @@ TOPICS = (
     Topic("TCC", "run tcc/manager-crash"),
     Topic("message transaction", "run message-transaction/producer-crash"),
     Topic("local message table", "run outbox/resend", ("outbox/",)),
-    Topic("Paxos", "run paxos/duel"),
+    Topic("Paxos", "run --simulate paxos/duel"),  # A race of milliseconds, which processes do not repeat.
     Topic("Paxos, roles apart", "run paxos/roles-apart"),
     Topic(
         "contention",

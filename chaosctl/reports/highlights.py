@@ -58,7 +58,7 @@ class Highlight(NamedTuple):
     scope: str = PHASE_LABELS["all"]
     """What the value covers, for the tile of a page. A line of text has room only for the note."""
     repeats_outage: bool = False
-    """Whether it is a latency that rose only because operations got no answer."""
+    """Whether it is a latency that is only a lower bound, because operations got no answer."""
     is_missed: bool = False
     """Whether this very value failed a threshold."""
 

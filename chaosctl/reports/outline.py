@@ -32,7 +32,9 @@ class Need(IntEnum):
     """How much the reader needs a line. A screen that is too short loses the highest numbers first."""
 
     ESSENTIAL = auto()
-    """A fact that is no detail, or the first key step of its kind."""
+    """A fact that is no detail."""
+    FIRST_STEP = auto()
+    """The first key step of its kind."""
     STEP = auto()
     DETAIL = auto()
 
@@ -98,7 +100,7 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
     counts: Counter[object] = Counter()  # Of the arrows so far with the same ends and label.
     for row in diagram.rows(len(diagram.steps)):
         step = row.step
-        need = Need.STEP if step.topic in topics else Need.ESSENTIAL
+        need = Need.STEP if step.topic in topics else Need.FIRST_STEP
         topics.add(step.topic)
         if isinstance(step, Arrow):
             key = frozenset(step.senders), frozenset(step.receivers), step.label

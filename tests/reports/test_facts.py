@@ -243,8 +243,8 @@ def check_every_line(folder):
             rows = [row for row in files.events if row["event"] == "accepted" and row["fields"] == ballot]
             assert set(match[4].split(", ")) <= {row["node"] for row in rows if row["time"] <= time}
             assert len({row["node"] for row in rows if row["time"] < time}) < files.info["quorum"]
-        elif match := re.match(r"(\S+) goes on claiming to lead beside ([^\s,]+)", text):
-            files.check_leaders(time, match.groups())
+        elif match := re.match(r"(?:(\S+) and (\S+) both|several nodes) believe that they lead", text):
+            files.check_leaders(time, filter(None, match.groups()))
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
         else:

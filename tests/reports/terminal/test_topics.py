@@ -14,7 +14,7 @@ from tests.reports.terminal.test_screen import render_on_one_screen
 POINTS = {
     "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],
     "leader and workers": ["assigns a task", "crashes", "not served", "lost", "restarts"],
-    "split brain": [r"n5 confirms entry (\d+)", "lead beside n4", r"n4 confirms entry \1 ", "heals", "discards"],
+    "split brain": [r"n5 confirms entry (\d+)", "n5 and n4 both", r"n4 confirms entry \1 ", "heals", "discards"],
     "no split brain": ["n3 and n5 are not served", "n5 steps down", "n4 leads", "n4 confirms"],
     "BASE": ["soft state", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
@@ -26,7 +26,7 @@ POINTS = {
 }
 """What a textbook tells about each topic, as regular expressions in order."""
 
-RUNS = {topic.term: topic.command.removeprefix("run ") for topic in TOPICS if topic.command.startswith("run ")}
+RUNS = {topic.term: topic.command.split()[-1] for topic in TOPICS if topic.command.startswith("run ")}
 
 
 @pytest.mark.parametrize("term", RUNS)
