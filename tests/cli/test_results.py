@@ -1,27 +1,71 @@
-"""Each sentence of docs/results.md follows from its table, and the numbers agree with arithmetic.
+"""The sentences of docs/guide/ follow from its tables and outputs, and the numbers agree with arithmetic.
 
-These tests only read the page. test_docs.py checks that its tables are what their commands print. A table is found by
+These tests only read the guide. test_docs.py checks that its tables are what their commands print. A table is found by
 a part of its command, such as "cap/{" for `chaosctl compare experiments/cap/{multi-paxos,...}.toml`. It has one column
 for each compared experiment. The times and counts that the tests calculate with are the settings of these experiments.
 """
 
 import re
+import tomllib
 from itertools import count
 from math import exp, factorial
 from pathlib import Path
 
 import pytest
 
-PAGE = (Path(__file__).parents[2] / "docs" / "results.md").read_text("utf-8")
+from chaosctl.experiment.library import find_experiment
+from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
+from scripts.write_tables import CONSOLE, TABLE, arguments
+
+CHAPTERS = sorted((Path(__file__).parents[2] / "docs" / "guide").glob("[a-z]*.md"))
+GUIDE = "".join(chapter.read_text("utf-8") for chapter in CHAPTERS)
+QUANTITY = re.compile(r"(?<![\w./])(\d+(?:\.\d+)?) ?(ms|s|%|/s|)(?!\w)")
+NOT_PROSE = re.compile(
+    r"^```.*?^```|<!-- table.*?<!-- end -->|^    [^\n]*|`[^`]+`|\]\([^)]+\)|^\d\. ", re.DOTALL | re.MULTILINE
+)
+
+
+@pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda chapter: chapter.stem)
+def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter):
+    for section in chapter.read_text("utf-8").split("\n## "):
+        title = section.partition("\n")[0]
+        sources = [block["written"] for kind in (TABLE, CONSOLE) for block in kind.finditer(section)]
+        for command in re.findall(r"^(?:    |\$ )(chaosctl .+)", section, re.MULTILINE):
+            sources += [settings_of(word) for word in arguments(command) if "/" in word]
+        sources.append(calculated_numbers().get(title, ""))
+        assert quantities(NOT_PROSE.sub("", section)) <= quantities("\n".join(sources)), title
+
+
+def quantities(text: str) -> set[tuple[float, str]]:
+    """Return the numbers of a text with their units. All times are in ms."""
+    text = re.sub(r"rate ?= ?(\d+)", r"\1/s", text)
+    return {
+        (round(1000 * float(number), 3), "ms") if unit == "s" else (float(number), unit)
+        for number, unit in QUANTITY.findall(text)
+    }
+
+
+def settings_of(experiment: str) -> str:
+    """Return the file of an experiment without its description, which is only more prose."""
+    return re.sub(r'""".*?"""', "", find_experiment(experiment).read_text("utf-8"), flags=re.DOTALL)
+
+
+def calculated_numbers() -> dict[str, str]:
+    """Return the numbers that stand in no table and no file, by the title of their section."""
+    defaults = LeaderWorkersOptions()
+    crash, promotion = tomllib.loads(find_experiment("leader-workers/hot-manual").read_text("utf-8"))["faults"]
+    [(crash_ms, _)], [(promotion_ms, _)] = quantities(crash["at"]), quantities(promotion["at"])
+    standby = f"{defaults.suspect} s, {defaults.start_cost} s, {promotion_ms - crash_ms} ms"
+    queue = f"{1000 / (5 + 5)}/s, {md1_latency_ms(0.8, 0.95)} ms, {md1_latency_ms(0.9, 0.95)} ms"
+    return {"What each standby saves, and what it costs": standby, "Latency rises long before a server is full": queue}
 
 
 def read_table(command: str) -> dict[str, list[float | str]]:
-    """Return the rows of the first table after `command`, which is part of a command line on the page.
+    """Return the rows of the first table whose command line contains `command`.
 
     The row `| latency | 7 ms | - |` becomes `{"latency": [7.0, "-"]}`.
     """
-    after_command = PAGE[PAGE.index(command) :]
-    markdown = re.search(r"-->\n(.*?)<!-- end -->", after_command, re.DOTALL)[1]
+    markdown = next(table["written"] for table in TABLE.finditer(GUIDE) if command in table["command"])
     _header, _alignment, *lines = markdown.splitlines()
 
     rows = {}
@@ -165,6 +209,12 @@ def test_two_phase_commit_needs_one_round_more_than_tcc():
     assert two_phase_commit_ms > max(others_ms)
     two_phase_commit_syncs, tcc_syncs, *_ = rows["disk syncs per transfer"]
     assert tcc_syncs > two_phase_commit_syncs
+
+
+def test_half_a_transfer_is_rarely_seen_only_with_two_phases():
+    two_phase_commit, tcc, *others = read_table("fractured-reads")["audits that saw half a transfer"]
+    assert all(0 < percent < 5 for percent in (two_phase_commit, tcc))
+    assert min(others) > 15
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():
