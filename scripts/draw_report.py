@@ -47,12 +47,20 @@ class View:
 
 
 DIAGRAM = View(".stepper figure .wide")
+OVER_TIME = View("#timelines", width_px=1040)
 THUMBNAIL = View(f".verdict h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 
 SPLIT_BRAIN = "split-brain/two-three-both-serve"
 PICTURES = {
-    "split-brain": ([SPLIT_BRAIN], View(f".verdict h1, .verdict h1 + .reason, {DIAGRAM.parts}", 1000, 560, 1.5)),
+    "split-brain": ([SPLIT_BRAIN], View(f".verdict h1, .verdict h1 + .reason, {DIAGRAM.parts}", 1000, 570, 1.5)),
+    "standby": ([f"leader-workers/{name}" for name in ("none", "cold-automatic", "hot-automatic")], OVER_TIME),
+    "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
+    "xa": (["two-phase-commit/manager-crash"], DIAGRAM),
+    "tcc": (["tcc/manager-crash"], DIAGRAM),
+    "message-table": (["outbox/receiver-crash"], DIAGRAM),
+    "message-transaction": (["message-transaction/producer-crash"], DIAGRAM),
+    "paxos": (["paxos/duel"], DIAGRAM),
 }
 """The experiments and the view of each picture, by its name. Several experiments give the page of `compare`."""
 
@@ -65,7 +73,6 @@ for (const element of document.querySelectorAll("main *")) {
   } else if (!parts.some(part => part.contains(element))) element.style.display = "none";
 }
 document.querySelector("main").style.padding = "8px 12px";
-dispatchEvent(new Event("resize"));
 return parts.length;
 """
 

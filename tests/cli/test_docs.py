@@ -32,9 +32,10 @@ import write_tables
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"})
+GUIDE = sorted(DOCS.glob("guide/[a-z]*.md"))
+PAGES = sorted(set(DOCS.glob("*.md")) - {DOCS / "README.md"}) + GUIDE
 TRANSACTIONS = "your-transactions.md"
-INDEXES = [DOCS / "README.md", ROOT / "examples" / "README.md"]
+INDEXES = [DOCS / "README.md", DOCS / "guide" / "README.md", ROOT / "examples" / "README.md"]
 READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
 ALL_PAGES = [*READMES, *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
@@ -103,11 +104,11 @@ def test_each_claim_has_one_command_in_both_languages():
 
 
 def test_both_languages_have_the_same_tables():
-    def values(name):
-        tables = write_tables.shown(DOCS / name)
-        return [(table.command, [line.split("|")[2:] for line in table.written]) for table in tables]
+    def values(pages):
+        tables = [table for table in TABLES if table.page in pages]
+        return {table.command: [line.split("|")[2:] for line in table.written] for table in tables}
 
-    assert values("results.zh.md") == values("results.md")
+    assert values([DOCS / "results.zh.md"]) == values(GUIDE) != {}
 
 
 def test_each_classic_mistake_has_an_experiment_and_an_example_in_both_languages():
@@ -190,6 +191,8 @@ def test_commands_exit_as_documented(page, checkout):
     """
     write_tables.save_files(page, checkout)
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
+    if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
+        skipped |= {output.command for output in write_tables.shown(page)}
     if page.name == "results.zh.md":
         skipped |= {command.text for name in ("results.md", TRANSACTIONS) for command in find_commands(DOCS / name)}
     failures = []

@@ -77,7 +77,7 @@ def read_table(command: str) -> dict[str, list[float | str]]:
 
 def parse_cell(cell: str) -> float | str:
     """Return a number without its unit, and other text as it is."""
-    number, _, _unit = cell.partition(" ")
+    number, _, _unit = cell.removesuffix("/s").partition(" ")
     return float(number) if number[0].isdigit() else cell
 
 
@@ -211,10 +211,9 @@ def test_two_phase_commit_needs_one_round_more_than_tcc():
     assert tcc_syncs > two_phase_commit_syncs
 
 
-def test_half_a_transfer_is_rarely_seen_only_with_two_phases():
+def test_half_a_transfer_is_seen_less_often_with_two_phases():
     two_phase_commit, tcc, *others = read_table("fractured-reads")["audits that saw half a transfer"]
-    assert all(0 < percent < 5 for percent in (two_phase_commit, tcc))
-    assert min(others) > 15
+    assert all(0 < percent < min(others) for percent in (two_phase_commit, tcc))
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():
