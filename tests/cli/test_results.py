@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.experiment.library import find_experiment
+from chaosctl.experiment.library import experiment_names, find_experiment
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
+from scripts.draw_report import PICTURES
 from scripts.write_tables import CONSOLE, TABLE, arguments
 
 CHAPTERS = sorted((Path(__file__).parents[2] / "docs" / "guide").glob("[a-z]*.md"))
@@ -34,6 +35,16 @@ def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter
             sources += [settings_of(word) for word in arguments(command) if "/" in word]
         sources.append(calculated_numbers().get(title, ""))
         assert quantities(NOT_PROSE.sub("", section)) <= quantities("\n".join(sources)), title
+
+
+def test_each_picture_is_drawn_from_the_command_above_it():
+    shown = re.findall(r"^    (chaosctl .+)\n(?:    .+\n)?\n!\[.+/(.+)\.png\)", GUIDE, re.MULTILINE)
+    named = {picture: [word for word in arguments(command) if "/" in word] for command, picture in shown}
+    assert named == {picture: experiments for picture, (experiments, _) in PICTURES.items()}
+
+
+def test_the_experiments_that_the_text_names_exist():
+    assert set() < set(re.findall(r"`([\w-]+/[\w-]+)`", GUIDE)) <= set(experiment_names())
 
 
 def quantities(text: str) -> set[tuple[float, str]]:
@@ -232,6 +243,11 @@ def test_two_phase_commit_is_slow_and_far_slower_with_contention():
     latency, _, outbox_latency, _ = rows["latency, median"]
     assert latency == pytest.approx(2 * outbox_latency, rel=0.15)
     assert rows["aborted"] == [0] * 4, "the table compares lock timeouts, not patterns"
+
+
+def test_contention_hardly_slows_tcc():
+    spread, hot = read_table("system.pattern=tcc")["transfers per second with TCC"]
+    assert hot > 0.8 * spread
 
 
 def test_one_acceptance_chooses_no_value():
