@@ -52,6 +52,8 @@ myst_heading_anchors = 6
 highlight_language = "text"
 smartquotes = False
 html_theme = "furo"
+# At this size, the 100 columns of a report fit without scrolling.
+html_theme_options = {"light_css_variables": {"code-font-size": "73%"}}
 html_extra_path = ["../reports"]
 html_show_copyright = html_copy_source = False
 # Pages of source code are not in the menu, and an excerpt need not be valid in its language.
