@@ -39,7 +39,7 @@ GALLERY = {
     "XA two-phase commit": "two-phase-commit/manager-crash",
     "Message transaction": "message-transaction/producer-crash",
     "TCC": "tcc/manager-crash",
-    "Local message table (outbox)": "outbox/sender-crash",
+    "Local message table (outbox)": "outbox/resend",
     "Paxos, a duel of proposers": "paxos/duel",
     "Paxos, roles apart": "paxos/roles-apart",
 }

@@ -98,7 +98,7 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
     """Yield a line for each row. `details` has the time and the text of the facts that are details."""
     topics: set[str] = set()
     counts: Counter[object] = Counter()  # Of the arrows so far with the same ends and label.
-    for row in diagram.rows(len(diagram.steps)):
+    for row in diagram.rows(limit=len(diagram.steps)):
         step = row.step
         need = Need.STEP if step.topic in topics else Need.FIRST_STEP
         topics.add(step.topic)

@@ -173,7 +173,8 @@ def _outline_versions(outline: Outline, description: str, symbols: Symbols, widt
     """Yield the description with the outline. Details give way first, then empty lines, the description, and steps."""
     paragraph = paragraph_of(description, width)
     openings: list[list[RenderableType]] = [["", paragraph, ""], [paragraph, ""], [paragraph]] if description else []
-    for opening in [*openings, [""], []]:
+    openings += [[""], []]
+    for opening in openings:
         for lines in outline.shortened(Need.STEP if opening else Need.ESSENTIAL, SCREEN_ROWS):
             yield Group(*opening, outline_block(outline, lines, symbols, width))
 

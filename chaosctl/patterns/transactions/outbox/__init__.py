@@ -19,8 +19,8 @@ Start with resource_manager.py, which has the three transactions and the relay.
 
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, MessageStored
-from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions
+from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
+from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions, StepRefused
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 OUTBOX = Pattern(
@@ -46,6 +46,8 @@ OUTBOX = Pattern(
         BranchCommitted: "commits its local transaction",
         Deliver: "send the message from the table",
         Absorbed: "finds it in its inbox, and ignores the duplicate",
+        StepRefused: "refuses its step, so the earlier ones are undone",
+        Compensated: "has compensated its step",
         Delivered: "confirmed: the sender can stop sending it",
     },
     options=OutboxOptions,
