@@ -1,9 +1,11 @@
 """Columns that may be bookkeeping make one question, and one printed line settles them or an audit table."""
 
 import tomllib
+from dataclasses import replace
 
 import pytest
 
+from chaosctl.applications.records.trials import ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy
 from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, changed, new
 from tests.applications.oracle.test_exploration import explore
@@ -58,6 +60,14 @@ def test_only_a_long_hold_makes_a_race_a_question():
     assert run.race(rows, OK, CONFLICT).verdict() == "race: trips"
     held = run.fault(rows, OK, CONFLICT, fault=DELAY | {"until": "lock-expiry"}, requests=[PAY] * 2, race="twice")
     assert held.verdict() == "other values?: trips"
+
+
+def test_a_race_is_not_blamed_for_a_name_that_a_restart_has_changed():
+    restarted = ReferenceRun(requests=[PAY], answers=[OK], changes=[booked(worker="cy"), ROOM], begins_series=True)
+    run = SHOP.twice([booked(), ROOM], OK, CONFLICT)
+    run = replace(run, reference_runs=(*run.reference_runs, restarted))
+    assert run.race([booked(worker="ben"), ROOM], OK, CONFLICT).verdict() == "other values?: trips"
+    assert run.race([booked(worker="ben", tries=2), ROOM], OK, CONFLICT).verdict() == "race: trips"
 
 
 CERTAIN = {
