@@ -359,7 +359,7 @@ def _faults_between_services(
         callees.append(callee)
         yield from _link_faults(callers, callee, delay_s)
 
-        groups = _groups_that_separate(list(services), callers, callee) if spares_some else [[callee], ["rest"]]
+        groups = _groups_that_separate(system.replicas(), callers, callee) if spares_some else [[callee], ["rest"]]
         yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
     if callees:
@@ -396,13 +396,13 @@ def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[Un
     yield UnscheduledFault(f"burst-to-{callee}", burst | request_direction, BURST_S, rank=5)
 
 
-def _groups_that_separate(services: list[str], callers: list[str], callee: str) -> list[list[str]]:
+def _groups_that_separate(replicas: dict[str, list[str]], callers: list[str], callee: str) -> list[list[str]]:
     """Return the groups of a partition that cuts only the links between `callers` and `callee`.
 
     To isolate the callee from everybody would also cut off a stub that uses it, and stubs must not get faults. A
     service that is in both groups keeps all its links. So if `api` and a stub both use `db`, the groups are
     [db, stub] and [api, stub].
     """
-    callee_side = [name for name in services if name not in callers]
-    caller_side = [name for name in services if name != callee]
+    callee_side = [node for name, nodes in replicas.items() if name not in callers for node in nodes]
+    caller_side = [node for name, nodes in replicas.items() if name != callee for node in nodes]
     return [callee_side, caller_side]

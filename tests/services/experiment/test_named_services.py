@@ -55,6 +55,12 @@ def test_a_stub_gets_faults_only_on_the_calls_to_it():
         assert "all" not in crash.target
 
 
+def test_each_replica_of_a_service_that_is_left_out_keeps_its_links():
+    overrides = ["system.services.worker.leave_out=true", "system.services.worker.replicas=2"]
+    (partition,) = (each for each in load_file(SHOP, catalogue(), overrides).faults if each.name == "isolate-db")
+    assert all({"worker-1", "worker-2"} <= set(group) for group in partition.groups)
+
+
 def test_a_service_that_is_left_out_gets_no_fault():
     faults = load_file(SHOP, catalogue(), ["system.services.broker.leave_out=true"]).faults
     assert {"outage-db", "burst-to-db", "half-open"} <= {fault.name for fault in faults}
