@@ -31,6 +31,8 @@ from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 
+MAX_TEXTS_OF_ANSWER = 32
+
 REFERENCE_RUN_COUNT = 3
 
 MAX_ATTEMPTS = 3
@@ -267,8 +269,10 @@ class Harness:
             target = urlsplit(response.location.partition("#")[0].rpartition("]")[2])
             shape += [mask_name(part.encode()) for part in (target.path, *dict(parse_qsl(target.query)))]
         cells = self.watcher.flattener().cells({"body": body, "cookies": response.cookies})
+        texts = [cell for cell in cells.values() if isinstance(cell, str)]
         return Answer(
             status=reply.status,
+            texts=tuple(self.redactor.digest(text) for text in texts[:MAX_TEXTS_OF_ANSWER]),
             shape=self.redactor.digest(repr(shape)) if shape else "",
             digest=self.redactor.digest(repr(sorted((path, str(cell)) for path, cell in cells.items()))),
             is_error=reply.is_error,

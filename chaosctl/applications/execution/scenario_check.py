@@ -10,10 +10,9 @@ from functools import partial
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
 from chaosctl.applications.execution.playback import Step
-from chaosctl.applications.records.trials import (
-    ScenarioResult,
-    Trial,
-)
+from chaosctl.applications.records.trials import Answer, ReferenceRun, ScenarioResult, Trial
+from chaosctl.applications.reference.comparison import new_value
+from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.services.requests.relay import Reply
 
 
@@ -31,6 +30,9 @@ class ScenarioCheck:
             return ScenarioResult()
         output = await iterations.finish(replies)
         if output is not None:
+            runs = self.harness.reference.runs_of(trial.requests[:1])
+            if not trial.race and reports_unfinished_work(trial.answers[0], runs, self.harness.redactor):
+                return ScenarioResult(has_unfinished_answer=True)
             output = [self.harness.redactor.redact_output(line) for line in output]
         return ScenarioResult(failure_output=output, has_timed_out=iterations.has_given_up)
 
@@ -70,3 +72,19 @@ class ScenarioCheck:
             passes = partial(self.harness.passes_scenario, steps, trial.race)
             self._passes[*steps, trial.race] = all([await passes(is_overtaken=each) for each in is_overtaken])
         return self._passes[*steps, trial.race]
+
+
+def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redactor: Redactor) -> bool:
+    """Return whether an answer names a status on the way, where the answers of all `runs` name the final one.
+
+    "confirming" in place of "paid" says the same as 202 in place of 201: a recovery job will finish the work. A test
+    of the usual case cannot expect either, so only the rows show whether that promise is kept.
+    """
+    for row in (row for run in runs for row in run.changes):
+        for path, passed in row.passed.items():
+            final = redactor.digest(str(new_value(row, path)))
+            on_the_way = {redactor.digest(value) for value in passed if isinstance(value, str)}
+            is_usually_final = all(final in run.answers[0].texts for run in runs)
+            if is_usually_final and final not in answer.texts and not on_the_way.isdisjoint(answer.texts):
+                return True
+    return False

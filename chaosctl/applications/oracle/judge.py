@@ -140,3 +140,5 @@ def _remarks(analysis: TrialAnalysis) -> Iterator[str]:
         yield "a race ends with a server error, but the data is right"
     if trial.scenario.has_timed_out:
         yield "the scenario's assertions did not count, because chaosctl kept an answer for longer than it waits"
+    if trial.scenario.has_unfinished_answer:
+        yield "the scenario failed, which did not count: an answer said that the work was unfinished, and it ended well"

@@ -100,6 +100,8 @@ class Answer(FrozenRecord, frozen=True, kw_only=True):
     """The keys at the top of a JSON body, or the target of a redirect. They tell an error that has status 200."""
     digest: str = ""
     """Of the body and the cookies, without times."""
+    texts: tuple[str, ...] = ()
+    """The digests of the first texts in the body, one of which may be the status of a row."""
     is_error: bool = False
     """Whether it is neither a success nor the "no" of a healthy application."""
 
@@ -457,6 +459,8 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     """Its last lines, if it failed although it passes without the fault."""
     has_timed_out: bool = False
     """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
+    has_unfinished_answer: bool = False
+    """Whether they could not count because the answer said that the work goes on, which it usually does not."""
 
 
 class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):
