@@ -206,8 +206,10 @@ class LinkFault(Fault):
 class Delay(LinkFault):
     """Delays messages, in addition to the latency of the link.
 
-    Without `amount` and `latency`, it holds messages back for its `duration`, or `until` something happens. Then they
-    all arrive, in order. FoundationDB calls this clogging, and turmoil hold and release.
+    With `amount = "100ms"`, a message that normally takes 5 ms takes 105 ms.
+
+    If you set neither `amount` nor `latency`, the fault holds the messages back until it ends, and then delivers them
+    all in order. Such a fault needs `duration` or `until`.
     """
 
     can_hit_one_message = True

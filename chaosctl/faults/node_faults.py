@@ -72,8 +72,8 @@ class Crash(NodeFault):
     """Keeps the node down until another one takes over. This needs a trial, or `stepwise` with `target = "leader"`,
     where `duration` then counts from the takeover."""
     disk: DiskAfterCrash = "keep"
-    """What happens to the node's disk. `lose-unsynced` is a power cut, which only synced writes survive. A pattern
-    loses its unsynced writes even with `keep`. `lose-tail` also loses the last syncs, and `wipe` empties the disk."""
+    """What the node's disk loses: unsynced writes (`lose-unsynced`), also the last synced ones (`lose-tail`), or
+    everything (`wipe`). With `keep`, only a pattern loses its unsynced writes."""
     lost: int = Field(1, ge=1, le=MAX_LOST_SYNCS)
     """With `lose-tail`: how many syncs are lost."""
     signal: Literal["KILL", "TERM"] = "KILL"
@@ -238,8 +238,12 @@ Offset = Annotated[
 class Clock(NodeFault):
     """Makes the clocks of nodes wrong: `offset` moves them, `drift` makes them faster or slower.
 
-    An offset makes a clock jump when the fault starts and when it ends. A drift never does: the clock keeps what it has
-    gained or lost. If several faults overlap, offsets add up and rates multiply.
+    The two differ in what happens when the fault ends:
+
+    - With `offset = "-5s"`, the clock jumps back 5 s at the start, and forward 5 s at the end.
+    - With `drift = "10%"` for 10 s, the clock gradually gains 1 s, and stays 1 s ahead afterwards.
+
+    If several faults overlap, their offsets add up and their speeds multiply.
     """
 
     kind: Literal["clock"] = "clock"
@@ -273,8 +277,13 @@ class Clock(NodeFault):
 class Disk(NodeFault):
     """Makes disks slow or full, or makes a sync fail.
 
-    A failed sync kills the node, which starts again when the fault ends. `full` can also fill the disk of a database
-    server, which needs root. Only patterns support the modes other than `slow`.
+    Choose one `mode`:
+
+    - `slow`: each sync takes longer, by the time in `sync`. This works on patterns and services.
+    - `fsync-error`: a sync fails and kills the node, which starts again when the fault ends. Only patterns have it.
+    - `full`: the disk has no space left. Only patterns have it.
+
+    `full` can also target the database server that a pattern runs for a node, such as `n2-db`. That needs root.
     """
 
     kind: Literal["disk"] = "disk"

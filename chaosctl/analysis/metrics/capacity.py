@@ -49,8 +49,13 @@ class QueueLength:
 class OverloadTime:
     """Time in which some node was overloaded, including the grace period.
 
-    A node is overloaded while it is busy all the time and operations go unserved, or while its queue overflows or holds
-    a message for a whole client timeout. If the system had not recovered when the load ended, this is a lower bound.
+    A node is overloaded while any of these is true:
+
+    - It is busy all the time, and operations go unserved.
+    - Its queue overflows.
+    - A message waits in its queue for a whole client timeout.
+
+    If the system had not recovered when the load ended, the value is a lower bound.
     """
 
     unit: ClassVar[str] = "s"

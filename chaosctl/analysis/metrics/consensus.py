@@ -63,7 +63,10 @@ class PrematureBeliefs:
 
 
 class BallotsWasted:
-    """Ballots that decided nothing, because proposers competed or messages were lost."""
+    """Ballots that decided nothing, because proposers competed or messages were lost.
+
+    A ballot is one numbered attempt of Paxos to choose a value. If only the third one succeeds, two were wasted.
+    """
 
     unit: ClassVar[str] = "ballots"
     better: ClassVar[Direction] = "lower"

@@ -49,23 +49,31 @@ WORKLOADS_WITH_CONCURRENT_READS = tuple(name for name in COMPARE_BY_WORKLOAD if 
 class LostWrites:
     """Acknowledged writes that the system no longer has at the end, or messages that a broker acknowledged and dropped.
 
-    An element of a set, list, queue or account is lost if a final read lacks it. Registers are harder to judge, because
-    a later write may rightly replace a value. We say that a read *misses* a write, and is *stale*, if the write began
-    after the returned value was acknowledged, and was itself acknowledged before the read began. A write to a register
-    is lost in these cases:
+    If 100 additions to a set are acknowledged and a final read has only 97 of them, 3 writes are lost. Lists, queues
+    and accounts are counted in the same way.
 
-    - A final read misses the write. Or every node misses it after a crash, and no read returns it again.
-    - Its node reports that it has discarded the write (event `discarded`), and no final read returns it.
-    - The write lost a conflict, and clients could tell.
+    A register holds one value, so a write may rightly be replaced by a later one. Suppose that a client writes 1 and
+    then 2, and both are acknowledged. A read that begins afterwards and returns 1 is *stale*, and *misses* the write of
+    2. A write to a register is lost in any of these cases:
 
-    If nodes report which values each write replaced (event `replaced`), only the last rule applies. chaosctl then looks
-    at the write together with all writes that replaced it, directly or not. The write is lost if no final read returns
-    any of them, and a stale read returned or missed one. So an overwrite that a linearizable store would also allow is
-    no loss, and one key can lose many writes.
+    - A final read misses it.
+    - Every node misses it after a crash, and no read returns it again.
+    - Its node reports the event `discarded` for it, and no final read returns it.
 
-    A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
-    final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss. A
-    counter does not show which writes it lacks, so its losses count for the whole run, and in no phase.
+    Some stores report which values each write replaced (event `replaced`). For them, one other rule applies instead.
+    Say that one side of a partition writes A and replaces it with B, while the other side writes C. A is lost if both
+    of these are true:
+
+    - No final read returns A or a successor of A, here B. So C has won the conflict.
+    - Clients could tell, because a stale read returned or missed A or B.
+
+    B is judged in the same way, so one key can lose many writes.
+
+    The count is a lower bound if a node answered no final read, if a counter is wrong, or if a value that reads had
+    missed was later overwritten. Use a set to see every loss.
+
+    A lost write counts in the phase in which it was acknowledged. A counter does not show which writes it lacks, so its
+    losses count only for the whole run.
     """
 
     depends_on_time: ClassVar[bool] = False
@@ -83,6 +91,8 @@ class LostWrites:
 
 class StaleReads:
     """Share of successful reads that missed a write which was acknowledged before they began.
+
+    A client writes 1 and then 2, and both are acknowledged. A read that begins afterwards and returns 1 is stale.
 
     A run without stale reads need not be linearizable: the check `linearizable` decides that.
     """
@@ -135,7 +145,11 @@ class Siblings:
 
 
 class ConflictingWrites:
-    """Acknowledged account entries that share their place in the statement with another one."""
+    """Acknowledged account entries that share their place in the statement with another one.
+
+    An entry is a deposit or a withdrawal, and its place is its line number in the account's statement. If two leaders
+    each acknowledge an entry as line 7, that makes 2 conflicting writes.
+    """
 
     depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"
@@ -155,7 +169,11 @@ class ConflictingWrites:
 
 
 class Overdrawn:
-    """Money withdrawn beyond the opening balance and all deposits."""
+    """Money withdrawn beyond the opening balance and all deposits.
+
+    If an account holds 100 and each side of a partition pays out 80, the value is 60. Deposits without an answer are
+    assumed to have arrived, and withdrawals without an answer to have failed, so the value is never too high.
+    """
 
     depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "money"

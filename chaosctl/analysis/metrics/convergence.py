@@ -27,12 +27,16 @@ from chaosctl.analysis.metrics.transfers import transfers_of
 class ConvergenceTime:
     """Longest time until a write was visible everywhere.
 
-    It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
-    A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
-    repaired. A phase counts only its own part: `after` is the time from the end of a fault.
+    If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, it took 0.4 s. Only reads reveal
+    this time, so more frequent reads make it more precise.
 
-    The time is a lower bound (`at_least`) if a write never became visible, or if a stale read may lack older writes
-    than it shows: a counter's sum and a register's newer value hide them. Sets hide nothing.
+    - A transfer is timed from its first commit to its last.
+    - An order is timed until it is settled, and damaged data until it is repaired.
+    - A phase counts only its own part of the time. If a fault ends at 2.3 s in this example, `after` gets 0.1 s.
+    - The value is a lower bound if a write never became visible.
+
+    The value is also a lower bound if a read may hide a longer delay. A counter that is 1 too low may lack the newest
+    increment or a much older one. Registers can hide old writes too, but a set shows exactly what is missing.
     """
 
     unit: ClassVar[str] = "s"

@@ -88,9 +88,11 @@ class DualLeaderTime:
 class LeaderConvergenceTime:
     """Time from the end of a partition until exactly one node considers itself the leader.
 
-    `extra.each` lists for each partition the remaining leader and the nodes that stepped down. If two nodes or none led
-    until the next partition or the end of the run, the time is a lower bound (`at_least`). Partitions that overlap or
-    follow each other without a pause count as one.
+    If a partition heals at 4 s with two leaders, and the old one steps down at 4.1 s, the value is 0.1 s.
+
+    - Partitions that overlap, or follow each other without a pause, count as one.
+    - The value is a lower bound if there was no single leader before the next partition or the end of the run.
+    - `extra.each` lists, for each partition, the remaining leader and the nodes that stepped down.
     """
 
     unit: ClassVar[str] = "s"
@@ -120,7 +122,11 @@ class LeaderConvergenceTime:
 
 
 class FencedWrites:
-    """Writes of old leaders that the resource refused."""
+    """Writes of old leaders that the resource refused.
+
+    The resource is what leaders write to, such as shared storage. With *fencing*, it refuses a write of term 4 once it
+    has seen term 5, so a leader that was replaced can do no damage.
+    """
 
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
@@ -134,7 +140,10 @@ class FencedWrites:
 
 
 class DamagingWrites:
-    """Writes of old leaders that the resource accepted."""
+    """Writes of old leaders that the resource accepted.
+
+    For example, the leader of term 4 wakes from a pause and writes to shared storage after the leader of term 5 did.
+    """
 
     depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"

@@ -32,8 +32,10 @@ SILENCING_FAULTS = ("crash", "pause", "partition")
 class DetectTime:
     """Time from a fault that hit the leader until a node suspects it or starts an election. The longest counts.
 
-    For `failure-detector`, it is the time from a crash until a monitor suspects the node for good (T_D). If a monitor
-    never did and the node stayed down, the time is a lower bound (`at_least`).
+    If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s.
+
+    The pattern `failure-detector` has no leader. There, the time runs from a crash until a monitor suspects the node
+    permanently. It is a lower bound if the node stayed down and some monitor never did so.
     """
 
     unit: ClassVar[str] = "s"
@@ -53,9 +55,13 @@ class DetectTime:
 class TakeoverTime:
     """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
 
-    The longest counts, and `extra.each` lists all. Faults that the leader survived on its own do not count. If no node
-    took over, the time is a lower bound (`at_least`). If faults have `until = "takeover"`, only those count, because
-    the others may have ended before the system reacted. `extra.precision_s` says how late polling may have seen it.
+    This is the failover time. If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
+
+    - With several takeovers, the longest counts. `extra.each` lists them all.
+    - A fault that the leader survived on its own does not count.
+    - If no node took over, the value is a lower bound.
+    - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
+    - If chaosctl has to poll for the leader, it may see the takeover up to `extra.precision_s` seconds late.
     """
 
     unit: ClassVar[str] = "s"

@@ -20,7 +20,11 @@ from chaosctl.support.units import NS_PER_S
 
 
 class MistakeRate:
-    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs."""
+    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs.
+
+    A pair is one monitor and one node that it watches. Two false alarms in 10 s give that pair 0.2 per second. T_MR is
+    the literature's name for the time between two mistakes.
+    """
 
     unit: ClassVar[str] = "1/s"
     better: ClassVar[Direction] = "lower"
@@ -39,7 +43,8 @@ class MistakeRate:
 class QueryAccuracy:
     """Share of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
 
-    The mean duration of a mistake (T_M) is (1 - `query-accuracy`) / `mistake-rate`.
+    A monitor that suspects a running node for 1 s out of 10 s has an accuracy of 90 %. P_A is the literature's name for
+    this share. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.
     """
 
     unit: ClassVar[str] = "share"

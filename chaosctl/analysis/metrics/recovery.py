@@ -23,8 +23,11 @@ from chaosctl.analysis.metrics.needs import FAULT
 class RecoveryTime:
     """Time from the end of a fault until operations stop failing or hanging, for the worst fault.
 
-    Faults that overlap count as one. If failures continue until the next fault or the end of the run, the time is a
-    lower bound. An operation that a node never served before the faults, such as a write to a replica, does not count.
+    If a partition heals at 4 s and operations keep failing until 4.5 s, the value is 0.5 s.
+
+    - Faults that overlap count as one.
+    - If failures continue until the next fault or the end of the run, the value is a lower bound.
+    - Operations that a node did not serve before the faults either, such as writes to a replica, are ignored.
     """
 
     unit: ClassVar[str] = "s"

@@ -61,8 +61,11 @@ ABORT_CAUSES = (
 class InDoubtTime:
     """Time in which a participant was prepared but did not know the outcome. The longest counts.
 
-    `extra.total` is the sum. If a participant was in doubt until the end of the run, the time is a lower bound
-    (`at_least`).
+    A participant that has voted yes must wait for the coordinator's decision. If it votes at 1 s and learns the
+    decision at 3 s, it was in doubt for 2 s.
+
+    - If a participant was still in doubt at the end of the run, the value is a lower bound.
+    - `extra.total` is the sum of all these waits.
     """
 
     unit: ClassVar[str] = "s"

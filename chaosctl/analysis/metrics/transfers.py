@@ -31,7 +31,11 @@ from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class FracturedReads:
-    """Share of audits that saw a part of a transfer without another part."""
+    """Share of audits that saw a part of a transfer without another part.
+
+    An audit reads the balances of the accounts. It is fractured if it sees that 10 have left one account, but not that
+    they have arrived in the other.
+    """
 
     counts_violations: ClassVar[bool] = True
     unit: ClassVar[str] = "share"

@@ -126,7 +126,7 @@ class FencedWork(Workload):
 class Tasks(Workload):
     """Clients submit tasks with unique numbers, and learn which run of a task counts.
 
-    At the end, an audit of every node returns which run of each task counts.
+    A task may run twice after a failover, but only one run may take effect. At the end, each node says which one did.
     """
 
     Options = FinalReadOptions

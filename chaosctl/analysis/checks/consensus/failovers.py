@@ -30,7 +30,10 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 
 
 class Obedience:
-    """A worker starts no task of a leader whose epoch is lower than one it has seen."""
+    """A worker starts no task of a leader whose epoch is lower than one it has seen.
+
+    An epoch is a number that grows with each new leader. A worker that has seen epoch 3 must refuse tasks of epoch 2.
+    """
 
     timing = Timing.NODE_ORDER
     needs = (Reported("started"),)

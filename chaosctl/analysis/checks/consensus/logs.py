@@ -83,9 +83,13 @@ class LogMatching:
 class LeaderCompleteness:
     """The log of a new leader contains everything that was committed in earlier terms.
 
-    Leaders report their log (`leads_with`), and nodes report committed entries. A leader may commit an entry only when
-    a majority has it on disk, and also an entry of the leader's own term. In an election without a log, the members in
-    `behind` lack a committed entry. After `members_changed`, the majority is that of the members which it names.
+    If entry 7 was committed in term 2, the leader of term 3 must have it. The check fails in these cases:
+
+    - The log that a new leader reports (event `leads_with`) lacks a committed entry.
+    - A leader commits an entry before a majority has saved both that entry and one of the leader's own term.
+    - In an election without a log, a member wins although the option `behind` says that it lacks a committed entry.
+
+    After the event `members_changed`, a majority means a majority of the new members.
     """
 
     timing = Timing.NODE_ORDER

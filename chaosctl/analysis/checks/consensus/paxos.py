@@ -95,7 +95,11 @@ class OneValueABallot:
 
 
 class Adoption:
-    """A proposal repeats the value of the highest ballot that its quorum reported, if there is one."""
+    """A proposal repeats the value of the highest ballot that its quorum reported, if there is one.
+
+    This is how Paxos preserves a value that may already be chosen. If the acceptors report A from ballot 3 and B from
+    ballot 5, the proposer must propose B, whatever its client asked for.
+    """
 
     timing = Timing.NODE_ORDER
     needs = (MessageLog(), KnownQuorum(), CompleteRun())
@@ -116,7 +120,8 @@ class Adoption:
 class Agreement:
     """Each slot has one value: the one that a quorum accepted, learners learned and clients received.
 
-    This includes the textbook's integrity: a learner that changes its value has learned two.
+    A slot is one decision, such as one position in a replicated log. The check fails if n1 learns A for slot 7 and n2
+    learns B. It also fails if one learner changes its mind.
     """
 
     rank = Rank.DATA

@@ -57,7 +57,11 @@ class NoTaskLost:
 
 
 class OneEffectATask:
-    """One run of each task counts, and all nodes and clients name the same one."""
+    """One run of each task counts, and all nodes and clients name the same one.
+
+    A task may run twice, for example after a failover. The check fails if a client gets the result of the first run,
+    while a node records the result of the second.
+    """
 
     rank = Rank.DATA
     timing = Timing.NODE_ORDER

@@ -33,7 +33,11 @@ _Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
 
 
 class CacheReads:
-    """A read may find nothing at any time. All other answers are linearizable."""
+    """A read may find nothing at any time. All other answers are linearizable.
+
+    A cache may evict a value, but must not serve an outdated one. After acknowledged writes of 1 and then 2, a read may
+    return 2 or nothing, but not 1.
+    """
 
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
@@ -54,8 +58,10 @@ class CacheReads:
 class EventualReads:
     """Reads return only written values. At the end all nodes agree, and no key is lost or has gone back.
 
-    Of writes through different nodes, any may win, unless the nodes share a database. For a cache, only the first
-    sentence applies.
+    This is eventual consistency: after writes of 1 and then 2, a read during the run may still return 1, but never 3.
+
+    - If writes went through different nodes, any of them may win, unless the nodes share a database.
+    - With `promise = "cache"`, the only rule is that reads return written values.
     """
 
     rank = Rank.DATA

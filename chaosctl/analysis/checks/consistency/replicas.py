@@ -58,9 +58,11 @@ class Convergence:
 class NoLostUpdate:
     """Every acknowledged update is in the final reads, unless a later one replaced it.
 
-    Sets: an added element stays until a client removes it. Counters: the value is the sum of all acknowledged
-    increments and any of the indeterminate ones. Registers: the store reports which values a write replaced
-    (`replaced`).
+    What that means depends on the data type:
+
+    - Set: an added element stays until a client removes it.
+    - Counter: after 10 acknowledged increments of 1, and 2 that timed out, the value must be 10, 11 or 12.
+    - Register: a value may disappear only if the store reports that a write replaced it (event `replaced`).
     """
 
     rank = Rank.DATA

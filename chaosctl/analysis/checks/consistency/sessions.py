@@ -120,7 +120,10 @@ class ReadYourWrites(SessionGuarantee):
 
 
 class MonotonicReads(SessionGuarantee):
-    """A client never reads an older value than before."""
+    """A client never reads an older value than before.
+
+    If 2 has replaced 1, a client that has read 2 must not read 1 afterwards. Another client still may.
+    """
 
     guarantee_text = "no process read anything older than before"
 
@@ -166,7 +169,10 @@ class MonotonicWrites(SessionGuarantee):
 
 
 class WritesFollowReads(SessionGuarantee):
-    """If you see a write, you also see what its writer had read before."""
+    """If you see a write, you also see what its writer had read before.
+
+    For example, a client reads a question and then writes an answer. Whoever sees the answer must see the question.
+    """
 
     guarantee_text = "every write was seen after what its writer had read"
 

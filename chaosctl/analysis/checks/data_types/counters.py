@@ -33,7 +33,8 @@ MAX_SUMS = 100_000
 class CounterSums:
     """Every read of a counter is a possible sum. The final reads contain every acknowledged add.
 
-    Indeterminate adds may be included or not. Failed adds must not be. A read may miss adds that run at the same time.
+    If +1 was acknowledged, +2 timed out and +4 failed, a final read must return 1 or 3. A read may miss adds that run
+    at the same time as the read.
     """
 
     rank = Rank.DATA

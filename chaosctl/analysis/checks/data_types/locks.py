@@ -92,7 +92,11 @@ class FreeLockGranted:
 
 
 class FencingTokens:
-    """Each owner of a lock gets a greater fencing token than all owners before."""
+    """Each owner of a lock gets a greater fencing token than all owners before.
+
+    A fencing token is a number that comes with the lock. Storage that has seen token 8 can refuse a former owner with
+    token 7, which works only if tokens grow.
+    """
 
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("acquire"),)

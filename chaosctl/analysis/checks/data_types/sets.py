@@ -45,8 +45,10 @@ ElementKey = Hashable
 class SetFull:
     """Every acknowledged element is in all final reads, once, and no unknown one is.
 
-    If a read lacks a known element, it counts as `stale`, and `stable_ms` is the time until the last such read. This
-    does not fail the check. Use `linearizable` for sets that promise more.
+    If clients add 1, 2 and 3 and all are acknowledged, the final reads [1, 3], [1, 2, 2, 3] and [1, 2, 3, 9] each fail.
+
+    An element may be missing from earlier reads. The result counts that as `stale`, and `stable_ms` is the time until
+    the last such read. To forbid stale reads, use `linearizable`.
     """
 
     rank = Rank.DATA

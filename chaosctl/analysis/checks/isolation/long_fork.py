@@ -30,6 +30,8 @@ UNWRITTEN = (None, ())
 class LongFork:
     """No two transactions see two writes in opposite orders, as each key is written once.
 
+    For example, x and y are written separately. The check fails if one reader sees only x, and another sees only y.
+
     Parallel snapshot isolation does not promise this, but snapshot isolation does.
     """
 

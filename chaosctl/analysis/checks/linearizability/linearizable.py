@@ -50,9 +50,18 @@ MAX_NAMED_KEYS = 6
 class Linearizable:
     """All answers fit one order of the operations that respects real time.
 
-    A register (read, write, cas), key-value store (get, put, append), several registers (txn), mutex (acquire,
-    release), queue (enqueue, dequeue), set (add, remove, read) or log (append, read); values are bare, or
-    `[key, value]`. An operation without an answer may take effect at any later time, or never.
+    The system must behave like a single copy, on which each operation takes effect at one instant between its request
+    and its answer. While 2 is being written over 1, a read may return either. But once a read has returned 2, no later
+    read may return 1. An operation without an answer may take effect at any later time, or never.
+
+    The check knows these data types, whose values may be plain or `[key, value]`:
+
+    - register: `read`, `write`, `cas`, or `txn` for several registers
+    - key-value store: `get`, `put`, `append`
+    - mutex: `acquire`, `release`
+    - queue: `enqueue`, `dequeue`
+    - set: `add`, `remove`, `read`
+    - log: `append`, `read`
     """
 
     timing = Timing.GLOBAL_ORDER

@@ -40,11 +40,14 @@ MAX_SHOWN_EXITS = 6
 class Progress:
     """No node exits on its own, and after the last fault every node serves again within `recovery_timeout`.
 
-    chaosctl always checks this. Each kind of operation must work again, for every key, and all final reads must be
-    answered. A program must not be stuck until restarted, or keep exiting with an error. No node or account may keep
-    refusing withdrawals, transfers or orders for which reads show the money and the goods. A follower may refuse what
-    its leader serves, unless the roles of its pattern are `AlwaysAnswering`, as all built-in ones are. In a simulation,
-    such a node must also answer or refuse every request that it reads, even in a partition.
+    chaosctl always checks this, because a system that does nothing would break no other rule. It demands that:
+
+    - Each kind of operation works again for every key, and all final reads are answered.
+    - No program stays stuck until it is restarted, or keeps exiting with an error.
+    - No node or account keeps refusing withdrawals, transfers or orders although reads show enough money and goods.
+
+    A follower may refuse what its leader serves, unless its pattern's roles are `AlwaysAnswering`, as all built-in ones
+    are. In a simulation, such a node must also answer or refuse every request that it reads, even in a partition.
     """
 
     rank = Rank.PROGRESS

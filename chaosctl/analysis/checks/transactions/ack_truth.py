@@ -47,7 +47,8 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, most_severe,
 class AckTruth:
     """An acknowledged transfer or order takes effect, and a refused one never does.
 
-    Your own nodes report no commits: there the final balances must fit the answers that clients received.
+    For example, the check fails if a client is told that its transfer was refused, but the money moves. If the nodes do
+    not report their transactions, chaosctl compares the final balances with the answers that clients received.
     """
 
     timing = Timing.NODE_ORDER

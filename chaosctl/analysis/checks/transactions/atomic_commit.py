@@ -156,7 +156,11 @@ class NothingReserved:
 
 
 class HeuristicsTold:
-    """A participant that decided on its own, and wrongly, reports it."""
+    """A participant that decided on its own, and wrongly, reports it.
+
+    Two-phase commit calls this a heuristic decision. If a participant aborts without waiting while the coordinator
+    commits, it must report the mismatch. Reporting a mismatch that did not happen also fails the check.
+    """
 
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())

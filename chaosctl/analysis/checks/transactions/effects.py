@@ -46,7 +46,9 @@ WAIT_LONGER_ADVICE = "Set expect.deadline to the time that such work may take."
 class Effects:
     """Each operation that an application acknowledged has its effects. Any other has all of them, or none.
 
-    `[expect.effects]` names them. A missing effect fails only if nothing is `pending`, or after the `deadline`.
+    An effect is something that an operation must leave behind, such as an order's row and its payment. You declare
+    effects in `[expect.effects]`. A missing one may only be late, so it fails the check only once no work is `pending`,
+    or after the `deadline`.
     """
 
     timing = Timing.END_OF_RUN

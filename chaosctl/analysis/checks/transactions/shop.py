@@ -134,7 +134,10 @@ class NeverOversold:
 
 
 class SoftStateBounded:
-    """Stock that a customer saw was correct at some moment within the allowed age."""
+    """Stock that a customer saw was correct at some moment within the allowed age.
+
+    The option `expiry` sets that age. With 2 s, a shop may show "5 left" for up to 2 s after the stock fell to 4.
+    """
 
     timing = Timing.TRUE_TIMES
     needs = (Reported("stocked"), Succeeded("browse"))
