@@ -60,7 +60,7 @@ PICTURES = {
     "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
     "xa": (["two-phase-commit/manager-crash"], DIAGRAM),
     "tcc": (["tcc/manager-crash"], DIAGRAM),
-    "message-table": (["outbox/sender-crash"], DIAGRAM),
+    "message-table": (["outbox/resend"], DIAGRAM),
     "message-transaction": (["message-transaction/producer-crash"], DIAGRAM),
     "paxos": (["paxos/duel"], DIAGRAM),
 }

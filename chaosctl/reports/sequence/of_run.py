@@ -94,7 +94,7 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
     partition = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
     far_side = partition.row.groups[1] if partition else ()
 
-    drawn = sorted(_steps_of(recording, scene, far_side), key=lambda pair: (pair[1].time_ns, _was_triggered(pair[0])))
+    drawn = sorted(_steps_of(recording, scene, far_side), key=lambda pair: (pair[1].time_ns, _tie_order(pair[0])))
     steps = [step for _, step in drawn]
     plot = Plot(recording, scene, drawn)
     lifelines = _lifelines(recording, steps, far_side)
@@ -147,9 +147,11 @@ def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> It
         yield row, arrows.of_operation(row, call)
 
 
-def _was_triggered(entry: Entry) -> bool:
-    """Return whether an entry starts a fault that a row of the same instant has set off, and so comes after those."""
-    return isinstance(entry, FaultRow) and "fired_by" in entry.details
+def _tie_order(entry: Entry) -> int:
+    """Order one instant by cause: what the nodes did, the fault that this set off, and the connections it broke."""
+    if isinstance(entry, Operation) and "connection-broken" in (entry.error or ()):
+        return 2
+    return 1 if isinstance(entry, FaultRow) and "fired_by" in entry.details else 0
 
 
 # Lifelines.

@@ -83,6 +83,7 @@ FIGURES = {
         "n1>n. try",
         "n1 decides to commit",
         "n1 crash",
+        "client transfer: connection-broken",
         "n1 restart",
         "n1>n. confirm",
         "n. confirms",
