@@ -28,7 +28,7 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
     for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}
         calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
-        local = _local_transactions(request, warm_up)
+        local = *_local_transactions(request, warm_up), *_claimed_jobs(request, warm_up)
         for hold in (*_under_lock(request, warm_up), *local, *calls, *_inserts(request, warm_up)):
             # One label of SQL stands for any statement on its table, and only some of those may be fenced.
             route = route_of(request.name) if hold.until in ("lock-expiry", "timer") else ""
@@ -92,6 +92,22 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
             polled = _polled_before(commit, request, warm_up)
             if announced and all(polled.isdisjoint(each.writes) for each in writes):
                 yield LongHold(request, commit, "timer")
+
+
+def _claimed_jobs(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+    """Yield a hold of a worker's first step after it has fetched a job from a table and committed its claim.
+
+    A sweeper may meanwhile give the job to another thread of that worker. With replicas, a failover tests that.
+    """
+    for program, service in warm_up.services.items():
+        if service.role != "worker" or service.replicas > 1:
+            continue
+        fetches = {each.exchange for each in request.messages if each.is_delivery and each.dest == program}
+        steps = [each for each in request.messages if each.source == program and not each.is_answer]
+        for claim, work in pairwise(steps):
+            if claim.is_sql and is_commit(claim) and claim.exchange in fetches:
+                yield LongHold(request, work, "timer")
+                break
 
 
 def _writes_of(commit: UsualMessage, request: KnownRequest) -> list[UsualMessage]:
