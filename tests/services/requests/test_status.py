@@ -16,7 +16,7 @@ duration = "1s"
 grace = "0s"
 settle = "100ms"
 stepwise = true
-workload = { rate = 10, timeout = "30s" }
+workload = { rate = 2, timeout = "30s" }  # Even a slow machine stays below MAX_FOLLOWED_IDS open requests.
 system.environment = { BANK_PORT = "{bank:80|port}", MAIL_PORT = "{mail:25|port}" }
 expect.effects.order.command = ["cat", "orders"]
 expect.pending.nothing.command = ["echo", "0"]
