@@ -49,7 +49,7 @@ class View:
 DIAGRAM = View(".stepper figure .wide")
 OVER_TIME = View("#timelines", width_px=1040)
 FIRST_SCREEN = View(f".verdict h1, h1 + .reason, {DIAGRAM.parts}", width_px=1000, max_height_px=570, scale=1.5)
-"""For the README. The height ends the split brain where its partition heals."""
+"""The height ends the split brain where its partition heals."""
 THUMBNAIL = View(f".verdict h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 

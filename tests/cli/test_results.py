@@ -269,11 +269,12 @@ def test_latency_is_the_way_to_the_leader_plus_its_way_to_a_majority(row, to_lea
 
 def test_only_a_placement_without_a_majority_in_one_region_survives_its_loss():
     table = read_table("regions/{")
-    *dependent_s, spread_s = table["time until the next leader, without us"]
+    *dependent_s, spread_s = table["time until the next leader, after the US region fails"]
     assert min(dependent_s) > 10
     # The last heartbeat left up to 0.1 s before the crash. Pre-vote and vote each take a round trip of 0.22 s.
     assert 1 - 0.1 + 2 * 0.22 < spread_s < 2 + 2 * 0.22
-    assert table["availability without us"] == [0, 0, pytest.approx(100 * (1 - spread_s / 10), abs=3)]
+    availability = table["availability while the US region is down"]
+    assert availability == [0, 0, pytest.approx(100 * (1 - spread_s / 10), abs=3)]
 
 
 def md1_latency_ms(load: float, share: float) -> float:

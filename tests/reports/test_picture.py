@@ -1,4 +1,4 @@
-"""The picture of a report in the README is up to date.
+"""The picture of a report in the guide is up to date.
 
 scripts/draw_report.py runs an experiment, saves its HTML report as a sample, and takes a screenshot of that sample.
 Pixels depend on the fonts of a machine, so the test compares the words of the saved sample with those of a new one.
