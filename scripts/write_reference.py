@@ -146,6 +146,7 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
         "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
         "fault": lambda: [inspect.getdoc(load_fault(argument)) or ""],
         "python": lambda: [f"```python\n{(ROOT / argument).read_text('utf-8')}```"],
+        "index": _index,
         "commands": _commands,
         "patterns": _patterns,
         "workloads": _workloads,
@@ -188,6 +189,21 @@ def _key_row(key: Key) -> tuple[str, ...]:
         annotation = float | str
     name = key.example.partition(" = ")[0]
     return f"`{name}`", _type_text(annotation), key.default, f"{key.meaning}<br>Example: `{key.example}`"
+
+
+def _index() -> Iterator[str]:
+    """Yield a table of all keys, with links to the sections that describe them."""
+    links: dict[str, set[str]] = {}
+    for source in SOURCES:
+        text = EXAMPLE.sub("", source.read_text("utf-8"))  # A comment in TOML looks like a heading.
+        for directive in DIRECTIVE.finditer(text):
+            if directive["name"] == "keys":
+                heading = re.findall(r"^#+ (.+)", text[: directive.start()], re.MULTILINE)[-1]
+                anchor = re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
+                link = f"[{source.stem.removesuffix('.md')}: {heading}]({source.stem}#{anchor})"
+                for name in re.findall(r"^(?:\S+\.)?(\S+) = ", directive["lines"], re.MULTILINE):
+                    links.setdefault(name, set()).add(link)
+    yield _table(("key", "described in"), ((f"`{name}`", "<br>".join(sorted(links[name]))) for name in sorted(links)))
 
 
 def _options(header: str, options: type[msgspec.Struct], without: str = "") -> Iterator[str]:

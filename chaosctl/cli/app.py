@@ -27,7 +27,7 @@ COMMAND_GROUPS = {
     "Start": {
         "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
         "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
-        "run": CommandEntry("run:run", "Run experiments. The exit code reports the verdict."),
+        "run": CommandEntry("run:run", "Run experiments. Exit with 0 if they end as expected."),
         "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),
         "list": CommandEntry("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
     },

@@ -67,7 +67,7 @@ def check(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run or history.")] = False,
     results: RecordedResults = Path("results"),
 ) -> None:
-    """Check a recorded run or history again. The exit code reports the verdict.
+    """Check a recorded run or history again. Exit with 0 if it is as expected.
 
     RUNS are run folders, experiment names for their newest run, or files with a history. Default: the newest run.
     The exploration of an application is judged with the `ignore` and `accept` that its file has now.

@@ -38,7 +38,13 @@ Seed = Annotated[
 ]
 Slowdown = Annotated[
     float | None,
-    typer.Option(min=1, max=1000, metavar="FACTOR", help="Run slower by this factor. Default: chosen automatically."),
+    typer.Option(
+        min=1,
+        max=1000,
+        metavar="FACTOR",
+        help="Stretch all times of a pattern by this factor, so that a busy machine causes no false timeouts. "
+        "Default: chosen automatically.",
+    ),
 ]
 
 
@@ -57,7 +63,7 @@ def run(
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show what nodes write to stderr.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the verdict.")] = False,
 ) -> None:
-    """Run experiments. The exit code reports the verdict.
+    """Run experiments. Exit with 0 if they end as expected.
 
     EXPERIMENTS are files, folders, or names of built-in experiments. A folder stands for all experiments in it and in
     its subfolders.

@@ -45,7 +45,12 @@ def try_node(
     *,
     workload: Annotated[str, _option("NAME", "Such as echo or g-set. Default: lin-kv", "--workload", "-w")] = "lin-kv",
     node_count: Annotated[
-        int | None, _option("NUMBER", "Number of nodes, n0, n1, ... Default: n1 to n5", min=1)
+        int | None,
+        _option(
+            "NUMBER",
+            "Number of nodes. As in Maelstrom, names start at n0 with this option, and at n1 without it. Default: 5",
+            min=1,
+        ),
     ] = None,
     nodes: Annotated[str | None, _option("NAMES", "Names of the nodes: a,b,c.")] = None,
     concurrency: Annotated[str, _option("NUMBER", "Number of clients. 2n means two per node. Default: 2n")] = "2n",

@@ -69,8 +69,8 @@ class Crash(NodeFault):
     restart_after: DurationRange | None = None
     """How long the node stays down. Default: until the fault ends."""
     until: Literal["takeover"] | None = None
-    """Keeps the node down until another one takes over. This needs a trial, or `stepwise` with `target = "leader"`,
-    where `duration` then counts from the takeover."""
+    """Keeps the node down until another one takes over. It works in a trial of `explore`, and in a `stepwise` run with
+    `target = "leader"`. In such a run, the node stays down for `duration` after the takeover."""
     disk: DiskAfterCrash = "keep"
     """What the node's disk loses: unsynced writes (`lose-unsynced`), also the last synced ones (`lose-tail`), or
     everything (`wipe`). With `keep`, only a pattern loses its unsynced writes."""

@@ -76,8 +76,9 @@ class Partition(Fault):
     dest: TargetField | None = Field(None, alias="to")
     """With `one-way`: the receivers that miss the messages. With `link`: the other end."""
     until: Literal["takeover"] | None = None
-    """Isolates the leader until another node leads and the old leader has stepped down, and then for as long again, or
-    for `duration` if that is longer. This needs `stepwise`, `shape = "isolate"` and `target = "leader"`."""
+    """Isolates the leader until another node leads and the old leader has stepped down. If that took 5 s, the
+    partition stays for another 5 s, or for `duration` if that is longer.
+    This needs `stepwise`, `shape = "isolate"` and `target = "leader"`."""
 
     @model_validator(mode="after")
     def _check_one_shape(self) -> Self:
