@@ -164,6 +164,6 @@ def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, lat
     file = tmp_path / "far.toml"
     file.write_text(with_links(*rules, pattern="raft-election", options=options))
 
-    output = " ".join(CliRunner().invoke(app, ["run", str(file)]).stdout.split())
+    output = " ".join(CliRunner().invoke(app, ["run", "--simulate", str(file)]).stdout.split())
     assert "PASS" in output
     assert ("within a round trip of 240 ms between n1 and n3. Elections" in output) is is_warned
