@@ -38,7 +38,7 @@ GALLERY = {
     "BASE": "orders/partition",
     "XA two-phase commit": "two-phase-commit/manager-crash",
     "Message transaction": "message-transaction/producer-crash",
-    "TCC": "tcc/manager-crash",
+    "TCC": "tcc/lost-try",
     "Local message table (outbox)": "outbox/resend",
     "Paxos, a duel of proposers": "paxos/duel",
     "Paxos, roles apart": "paxos/roles-apart",

@@ -26,7 +26,7 @@ TOPICS = (
     Topic("CAP, CP and AP", "compare cap/{multi-paxos,eventual} --seeds 9", ("cap/",)),
     Topic("BASE", "run orders/partition", ("base/", "orders/")),
     Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
-    Topic("TCC", "run tcc/manager-crash"),
+    Topic("TCC", "run tcc/lost-try"),
     Topic("message transaction", "run message-transaction/producer-crash"),
     Topic("local message table", "run outbox/resend", ("outbox/",)),
     Topic("Paxos", "run --simulate paxos/duel"),  # A race of milliseconds, which processes do not repeat.

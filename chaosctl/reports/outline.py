@@ -1,10 +1,10 @@
 """The *outline* of a run: its facts, and between them the key steps of its protocol, on narrow lifelines.
 
     n1 n2 n3
-    ├─►│  │  0.529 s  Try (account a3 -9): reserve, but keep no lock
+    ├─►│  │  0.529 s  Try: reserve what this transaction needs
     ✗  │  │  0.533 s  n1 (transaction-manager) crashes
     ●  │  │  1.133 s  n1 restarts
-    ├─►│  │  1.133 s  Confirm: carry out what the Try has reserved
+    ├─►│  │  1.133 s  Confirm, to each: carry out what is reserved
 
 The facts alone look the same for many protocols, and the sequence diagram is too long for a first screen. So a pattern
 names the few messages and events that make it what it is, in `Pattern.key_steps`. Other systems have no outline.

@@ -121,7 +121,7 @@ def test_pattern_lists_its_triggers():
         ("leader and workers", "leader-workers/none"),
         ("message transaction", "message-transaction/producer-crash"),
         ("contention", "transfers/claim"),
-        ("TCC", "tcc/manager-crash"),
+        ("TCC", "tcc/lost-try"),
         ("local message table", "outbox/resend"),
         ("hot standby", "leader-workers/hot-automatic"),
         ("cold standby", "leader-workers/cold-automatic"),

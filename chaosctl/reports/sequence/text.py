@@ -172,9 +172,7 @@ class _Layout:
     def _draw_arrow(self, line: "_Line", arrow: Arrow, columns: Sequence[int]) -> None:
         """Draw a shaft across the `columns` of an arrow's lifelines, and a head wherever it reaches a receiver."""
         left, right = columns[0], columns[-1]
-        for column in range(left + 1, right):
-            if column not in columns or line.is_blank(column):  # A node that is down has no lifeline to keep.
-                line.write(column, "─")
+        line.write(left + 1, "─" * (right - left - 1))  # Unbroken, or a receiver would seem to forward the message.
         senders = [self._columns[name] for name in arrow.senders]
         for column in senders:
             line.write(column, {right: "┤", left: "├"}.get(column, "┼"))
@@ -213,9 +211,6 @@ class _Line:
 
     def write(self, column: int, text: str) -> None:
         self._characters[column : column + len(text)] = text
-
-    def is_blank(self, column: int) -> bool:
-        return self._characters[column] == " "
 
 
 def _sign_of(note: Note) -> str:

@@ -18,7 +18,7 @@ POINTS = {
     "no split brain": ["n3 and n5 are not served", "n5 steps down", "n4 leads", "n4 confirms"],
     "BASE": ["soft state", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
-    "TCC": ["Try ", "keep no lock", "crashes", "restarts", "Confirm:"],
+    "TCC": ["are served", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
     "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
     "local message table": ["writes a message", "commits", "crashes", "restarts", r"\(again\)", "the duplicate"],
     "Paxos": ["value 1 in ballot 1.n1", "refused: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],
