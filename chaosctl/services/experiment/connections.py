@@ -34,9 +34,15 @@ Transport = Literal["message", "streams", "packets"]
 def ports_of(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
-        return tuple(load_system(service.kind).ports)
+        # A recorded run never loads a user's kind, so its ports are unknown. They were validated when it ran.
+        addresses = (match for each in system.services.values() for match in _placeholders_of(each, system))
+        return tuple(load_system(service.kind).ports) or _ports_in(addresses)
     own_addresses = (match for match in _placeholders_of(service, system) if match["word"] in ADDRESS_WORDS)
-    return tuple(sorted({int(match["port"]) for match in own_addresses if match["port"]}))
+    return _ports_in(own_addresses)
+
+
+def _ports_in(addresses: Iterator[re.Match[str]]) -> tuple[int, ...]:
+    return tuple(sorted({int(match["port"]) for match in addresses if match["port"]}))
 
 
 def calls(system: SystemTable, caller: str, callee: str) -> bool:

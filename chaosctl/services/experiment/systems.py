@@ -38,6 +38,7 @@ class _PlaceholderSystem(System):
     """
 
     workloads: ClassVar[tuple[str, ...]] = tuple(INTERFACES)
+    ports = ()
 
     @classmethod
     def has_leader(cls) -> bool:

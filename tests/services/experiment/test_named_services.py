@@ -7,6 +7,7 @@ placeholder such as `{db:5432}` stands for the address of a service.
 import os
 import re
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,11 @@ def test_each_replica_of_a_service_that_is_left_out_keeps_its_links():
     overrides = ["system.services.worker.leave_out=true", "system.services.worker.replicas=2"]
     (partition,) = (each for each in load_file(SHOP, catalogue(), overrides).faults if each.name == "isolate-db")
     assert all({"worker-1", "worker-2"} <= set(group) for group in partition.groups)
+
+
+def test_a_recorded_application_loads_without_the_file_that_describes_its_server():
+    recorded = dump(load_file(SHOP, catalogue())).replace('kind = "redis"', 'kind = "own"')
+    assert load(recorded, replace(catalogue(), placeholder_kind="own")).system.services["broker"].kind == "own"
 
 
 def test_a_service_that_is_left_out_gets_no_fault():
