@@ -182,6 +182,10 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
         diagnostics.add(path, f"needs exactly one of {', '.join(QUERY_SOURCES)}.", at_key=True)
         return
 
+    kinds = {service.kind for service in scope.experiment.system.services.values() if service.kind}
+    if scope.catalogue.placeholder_kind in kinds:
+        return  # A recorded run does not load a user's kind, which may be the one that answered.
+
     (source,) = query.sources()
     candidates = services_for(query, scope.experiment.system, system_loader(scope.catalogue))
     if not candidates:
