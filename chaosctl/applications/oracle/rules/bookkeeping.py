@@ -8,7 +8,8 @@ a wrong price. So the trial is judged a second time, as if `expect.ignore` had t
     tables with extra rows, such as an audit log    still a finding, which prints the line that ignores them
 
 A column is never in question if it shows unfinished work, or if the request also changes it in a shared row.
-Nor is what a plain race has changed. But a race is not blamed for a column that also differs between reference runs.
+A race without a fault causes no retry, so its differences fail. The exception is a column that also differs between
+reference runs, such as a process ID after a restart, because the race need not have caused that difference.
 """
 
 import re
@@ -45,6 +46,7 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
     if not any(_distance(analysis)):
         return None
     may_cause_retry = trial.has_broken_something or trial.until
+    changed_by_restarts = set() if may_cause_retry else _columns_changed_by_restarts(analysis)
     of_later_run = _paired_rows(analysis.later_diff, analysis) if analysis.later_diff else Mismatch([], [])
     later_columns = _columns_of(of_later_run, analysis)
     found = []
@@ -53,7 +55,7 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
         if not later_columns <= _columns_of(rows, analysis):
             rows = rows.plus(of_later_run)
         columns = sorted(_columns_of(rows, analysis))
-        if columns and (may_cause_retry or _columns_changed_by_restarts(analysis).issuperset(columns)):
+        if columns and (may_cause_retry or changed_by_restarts.issuperset(columns)):
             rest = analysis.ignoring(columns)
             still_wrong = tables_of(rest.diffs[0].wrong.changes)
             is_side_issue = diff is analysis.closest and still_wrong.isdisjoint(tables_of(rows.changes))
