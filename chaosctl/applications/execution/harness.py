@@ -32,6 +32,7 @@ from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
 
 MAX_TEXTS_OF_ANSWER = 32
+"""Bounds `Answer.texts`, because every answer is recorded, and its body may be a long list."""
 
 REFERENCE_RUN_COUNT = 3
 

@@ -75,7 +75,7 @@ class ScenarioCheck:
 
 
 def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redactor: Redactor) -> bool:
-    """Return whether an answer names a status on the way, where the answers of all `runs` name the final one.
+    """Return whether an answer names an intermediate status, where the answers of all `runs` name the final one.
 
     "confirming" in place of "paid" says the same as 202 in place of 201: a recovery job will finish the work. A test
     of the usual case cannot expect either, so only the rows show whether that promise is kept.

@@ -141,4 +141,7 @@ def _remarks(analysis: TrialAnalysis) -> Iterator[str]:
     if trial.scenario.has_timed_out:
         yield "the scenario's assertions did not count, because chaosctl kept an answer for longer than it waits"
     if trial.scenario.has_unfinished_answer:
-        yield "the scenario failed, which did not count: an answer said that the work was unfinished, and it ended well"
+        yield (
+            "the scenario's failure did not count, because the application had answered that its work was still "
+            "under way, and the rows were right in the end"
+        )

@@ -460,7 +460,7 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     has_timed_out: bool = False
     """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
     has_unfinished_answer: bool = False
-    """Whether they could not count because the answer said that the work goes on, which it usually does not."""
+    """Whether its failure does not count, because the answer had a status such as "confirming" in place of "paid"."""
 
 
 class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):
