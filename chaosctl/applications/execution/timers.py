@@ -11,6 +11,7 @@ sight, and otherwise a part of it. The report names each hold that ended before 
 
 import re
 
+from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.records.trials import KnownRequest
 from chaosctl.applications.reference.behavior import is_among
@@ -45,7 +46,7 @@ def may_sweep(message: LabelledMessage, tables: set[str]) -> bool:
 
 
 class TimerWatch:
-    """Watches while a local transaction is `held`, in a request that was sent at `since_ns`."""
+    """Watches while a local transaction or the answer to a claim is `held`, in a request sent at `since_ns`."""
 
     def __init__(self, held: LabelledMessage, request: KnownRequest, harness: Harness, since_ns: int) -> None:
         self._held = held
@@ -53,11 +54,15 @@ class TimerWatch:
         self._harness = harness
         self._client = client = harness.client
         self._clock = client.clock
-        self._program = client.service_of(held.source)
-        transaction = held.connection, held.exchange
-        earlier = [each for each in client.activity_since(since_ns) if (each.connection, each.exchange) != transaction]
+        self._node, self._server = (held.dest, held.source) if held.is_answer else (held.source, held.dest)
+        self._program = client.service_of(self._node)
+        activity = client.activity_since(since_ns)
+        transaction = None if held.is_answer else (held.connection, held.exchange)
+        uncommitted = [each for each in activity if (each.connection, each.exchange) == transaction]
+        earlier = [each for each in activity if each not in uncommitted]
+        self._locked = {name for each in uncommitted if each is not held for name in each.writes}
         self._written = {name for each in earlier for name in each.writes}
-        self._calls = [each for each in earlier if each.source == held.source and each.commits and not each.is_answer]
+        self._calls = [each for each in earlier if each.source == self._node and each.commits and not each.is_answer]
         self._usual = {(each.source, each.dest, each.label) for each in request.messages}
 
     async def outlast(self, known_causes: set[str]) -> str:
@@ -68,7 +73,7 @@ class TimerWatch:
         clock, held = self._clock, self._held
         cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
         # At a COMMIT, a careful check-back waits for the transaction's locks, and further rounds would do the same.
-        has_locks = held.commits and not held.writes
+        has_locks = held.commits and not (held.writes or held.is_answer)
         rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
         first_ns = last_ns = 0
         rows, looked_ns = await self._rows(), held.time_ns
@@ -81,8 +86,10 @@ class TimerWatch:
                 first_ns = first_ns or last_ns
             looked_ns = clock.now_ns()
             if first_ns:
-                if looked_ns > min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns):
+                if self._is_taken_over() or looked_ns > min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns):
                     return ""
+            elif self._is_sweeper_blocked():
+                return ""
             elif held.is_abandoned:
                 return f"{self._program} ended its transaction before any check-back or sweeper came"
             elif looked_ns - held.time_ns > (NEXT_ROUND_NS if cause in known_causes else self._limit_ns()):
@@ -98,6 +105,23 @@ class TimerWatch:
             if is_among(row.table, tables) and not (row.is_foreign or row.expires)
         )
 
+    def _is_taken_over(self) -> bool:
+        """Return whether another thread has done the whole job. A longer hold might end in the first one's timeout."""
+        confirmations = (each for each in self._request.messages if each.is_answer and each.commits)
+        work = [MessageKind(each.source, each.dest, each.label) for each in confirmations if each.dest == self._program]
+        return bool(work) and not self._client.missing_since(self._held.time_ns, work)
+
+    def _is_sweeper_blocked(self) -> bool:
+        """Return whether a sweeper waits for the locks of the held transaction, and no other timer runs."""
+        later = [each for each in self._client.messages_since(self._held.time_ns) if each is not self._held]
+        due_ns = self._clock.now_ns() - NEXT_ROUND_NS
+        has_other_timer = any(may_sweep(each, self._written) for each in later if each.time_ns > due_ns)
+        if has_other_timer or any(map(self._may_call_back, self._calls)):
+            return False
+        last_by_connection = {each.connection: each for each in later}
+        unanswered = [each for each in last_by_connection.values() if each.dest == self._server]
+        return any(each.time_ns < due_ns and self._locked & (each.reads | each.writes) for each in unanswered)
+
     def _is_check_back(self, message: LabelledMessage) -> bool:
         """Return whether a message calls the held program, or looks for what that program has yet to commit."""
         held = self._held
@@ -105,7 +129,7 @@ class TimerWatch:
         if is_own or message.is_answer or not message.connection or self._is_usual_work(message):
             return False
         tables = (message.reads | message.writes) - self._written
-        is_lookup = message.dest == held.dest and not tables.isdisjoint(self._request.writes)
+        is_lookup = message.dest == self._server and not tables.isdisjoint(self._request.writes)
         return is_lookup or self._client.service_of(message.dest) == self._program
 
     def _is_usual_work(self, message: LabelledMessage) -> bool:
@@ -116,7 +140,7 @@ class TimerWatch:
     def _may_be_usual_work(self, since_ns: int) -> bool:
         """Return whether other programs' usual commits explain a change. A commit may show one reading later."""
         messages = self._client.activity_since(max(self._held.time_ns, since_ns - MIN_WORK_PAUSE_NS))
-        commits = [each for each in messages if each.commits and self._held.source not in (each.source, each.dest)]
+        commits = [each for each in messages if each.commits and self._node not in (each.source, each.dest)]
         return bool(commits) and all(map(self._is_usual_work, commits))
 
     def _limit_ns(self) -> int:

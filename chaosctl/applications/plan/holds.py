@@ -95,19 +95,21 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
 
 
 def _claimed_jobs(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
-    """Yield a hold of a worker's first step after it has fetched a job from a table and committed its claim.
+    """Yield holds of a program that has claimed a job in a table, which may meanwhile go to another of its threads.
 
-    A sweeper may meanwhile give the job to another thread of that worker. With replicas, a failover tests that.
+    The answer to the claim comes before any lock that could keep that thread out, and the first write of the work comes
+    after any check of the lease. With replicas, a failover tests both.
     """
     for program, service in warm_up.services.items():
-        if service.role != "worker" or service.replicas > 1:
+        if service.replicas > 1:
             continue
-        fetches = {each.exchange for each in request.messages if each.is_delivery and each.dest == program}
-        steps = [each for each in request.messages if each.source == program and not each.is_answer]
-        for claim, work in pairwise(steps):
-            if claim.is_sql and is_commit(claim) and claim.exchange in fetches:
-                yield LongHold(request, work, "timer")
-                break
+        own = [each for each in request.messages if each.caller == program]
+        first_of_exchange = {each.exchange: each for each in reversed(own)}
+        claims = (each for each in own if each.is_sql and each.is_answer and each.commits)
+        claim = next((each for each in claims if first_of_exchange[each.exchange].is_delivery), None)
+        if claim and (work := [each for each in own[own.index(claim) :] if is_commit(each)]):
+            writes = [each for each in _writes_of(work[0], request) if each.writes]
+            yield from (LongHold(request, each, "timer") for each in (claim, *writes[:1]))
 
 
 def _writes_of(commit: UsualMessage, request: KnownRequest) -> list[UsualMessage]:

@@ -15,6 +15,7 @@ import msgspec
 
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.experiment.model import TAKEOVER, Race
+from chaosctl.services.traffic.labels import asked_label
 
 CLIENTS = "clients"
 """Takes the place of a service's name if a message comes from a client or goes to one."""
@@ -155,8 +156,8 @@ class UsualMessage(Record, kw_only=True):
 
     @property
     def is_sql(self) -> bool:
-        """Whether it is a statement of SQL that may use a table."""
-        return bool(_SQL_LABEL.search(self.label))
+        """Whether it is a statement of SQL that may use a table, or the answer to one."""
+        return bool(_SQL_LABEL.search(asked_label(self.label) if self.is_answer else self.label))
 
     @property
     def caller(self) -> str:

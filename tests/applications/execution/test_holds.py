@@ -184,3 +184,25 @@ def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():
     copy_example("cursor")
     assert "notifications gained" in run_trial("skipped-row", LATE_COMMIT, ExitCode.REGRESSED)
     run_trial("fixed", LATE_COMMIT, ExitCode.PASSED)
+
+
+JOBS = """name = "jobs"
+workload.scenario = ["curl", "-sfX", "POST", "{url}/jobs/{id}"]
+expect.ignore = ["jobs.tries"]
+[system.services]
+db = { kind = "postgresql" }
+migrate = { start = ["python3", "jobs.py", "migrate", "{db:5432}"], once = true }
+api = { start = ["python3", "jobs.py", "api", "{db:5432}", "{port:80}"], ready = "http://{listen:80}/" }
+worker = { start = ["python3", "jobs.py", "worker", "{db:5432}"] }
+"""
+
+
+@pytest.mark.parametrize(("claim", "label"), [("statement", "UPDATE jobs"), ("transaction", "COMMIT (UPDATE jobs)")])
+def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes(claim, label):
+    require("postgresql")
+    shutil.copy(Path(__file__).with_name("planted_jobs.py"), "jobs.py")
+    Path("jobs.toml").write_text(JOBS)
+    fault = hold("POST /jobs/*", "db", "worker", f"answer to {label}", until="timer")
+    bug, twin = (f'system.environment={{ CLAIM = "{claim}", BUG = "{value}" }}' for value in "10")
+    assert "totals.amount rose by 10" in run_trial("jobs", fault, ExitCode.REGRESSED, bug)
+    run_trial("jobs", fault, ExitCode.PASSED, twin)

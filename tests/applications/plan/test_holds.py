@@ -41,8 +41,11 @@ def test_a_poller_is_not_held_for_its_own_poll():
 def test_a_single_worker_is_held_between_its_claim_and_its_work():
     fetched = UsualMessage(source="db", dest="worker", label="job", is_answer=True, is_delivery=True, exchange=-1)
     claim = ask("COMMIT (UPDATE jobs)", "worker", exchange=-1, commits=True)
-    job = request(ORDER, [fetched], claim, ask("GET /price", "worker", "wallet"), is_async=True)
-    assert places(plan_of(job, polled=["jobs"]), "hold until timer") == ["GET /price"]
+    work = ask("UPDATE totals", "worker", exchange=-2, commits=True, writes=["totals"])
+    job = request(ORDER, [fetched], claim, work, is_async=True)
+    held = ["answer to COMMIT (UPDATE jobs)", "UPDATE totals"]
+    assert places(plan_of(job, polled=["jobs"]), "hold until timer") == held
+    assert places(plan_of(request(ORDER, [fetched], claim), polled=["jobs"]), "hold until timer") == []
     assert places(plan_of(job, polled=["jobs"], workers=2), "hold until timer") == []
 
 

@@ -1,0 +1,67 @@
+"""A job table with leases, and one worker with two threads. With BUG=1, a thread works on after its lease has expired.
+
+python planted_jobs.py migrate|api|worker ADDRESS [PORT]
+"""
+
+import os
+import sys
+import threading
+import time
+from contextlib import closing, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import psycopg
+
+ROLE, ADDRESS, *PORT = sys.argv[1:]
+DUE = "SELECT name FROM jobs WHERE state <> 'done' AND due < now() LIMIT 1 FOR UPDATE SKIP LOCKED"
+CLAIM = "UPDATE jobs SET state = 'running', tries = tries + 1, due = now() + interval '3 seconds'"
+
+
+def connect():
+    return closing(psycopg.connect(f"postgresql://app@{ADDRESS}/app", autocommit=True))
+
+
+def claim(db):
+    if os.environ["CLAIM"] == "statement":
+        return db.execute(f"{CLAIM} WHERE name = ({DUE}) RETURNING name, tries").fetchone()
+    with db.transaction():
+        job = db.execute(DUE).fetchone()
+        return job and db.execute(f"{CLAIM} WHERE name = %s RETURNING name, tries", job).fetchone()
+
+
+def work(db, name, tries):
+    with db.transaction():
+        (latest,) = db.execute("SELECT tries FROM jobs WHERE name = %s FOR UPDATE", [name]).fetchone()
+        if latest == tries or os.environ["BUG"] == "1":
+            db.execute("UPDATE totals SET amount = amount + 5")
+            db.execute("UPDATE jobs SET state = 'done' WHERE name = %s", [name])
+
+
+def poll():
+    while not time.sleep(0.2):
+        with suppress(psycopg.Error), connect() as db:
+            while not time.sleep(0.2):
+                if job := claim(db):
+                    work(db, *job)
+
+
+class Api(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+
+    def do_POST(self):
+        with connect() as db:
+            db.execute("INSERT INTO jobs VALUES (%s, 'new', 0, now()) ON CONFLICT DO NOTHING", [self.path])
+        self.do_GET()
+
+
+if ROLE == "migrate":
+    with connect() as database:
+        database.execute("CREATE TABLE jobs (name text PRIMARY KEY, state text, tries int, due timestamptz)")
+        database.execute("CREATE TABLE totals (id int PRIMARY KEY, amount int); INSERT INTO totals VALUES (1, 0)")
+elif ROLE == "api":
+    ThreadingHTTPServer(("127.0.0.1", int(*PORT)), Api).serve_forever()
+else:
+    threading.Thread(target=poll).start()
+    poll()
