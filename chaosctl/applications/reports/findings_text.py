@@ -137,9 +137,12 @@ def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     if finding.file:
         yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
     if finding.ignore:
-        condition = "If this is only bookkeeping, such as an audit log" if finding.keys else "If yes"
+        condition = "If yes" if finding.question else "If this is only bookkeeping, such as an audit log"
         yield f"{condition}, set in [expect]", ignore_line(finding.ignore)
-    heading = "If yes, add to [expect.accept]" if finding.question else "Or add to [expect.accept]"
+    heading = "Or add to [expect.accept]"
+    if finding.question:
+        condition = "To allow the extra rows and still compare their table" if finding.ignore else "If yes"
+        heading = f"{condition}, add to [expect.accept]"
     for key in finding.keys:
         yield heading, accept_line(key)
         heading = "and"

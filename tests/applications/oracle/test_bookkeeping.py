@@ -120,3 +120,22 @@ def test_one_way_to_give_up_is_one_question_whichever_optional_cells_it_has():
     (question,) = explore(run).findings
     assert len(question.keys) == 1
     assert len(explore(run.fault([booked("failed"), REFUND], ERROR)).findings) == 1
+
+
+def test_rows_that_only_an_error_adds_join_the_question_about_columns():
+    run = (
+        SHOP.fault([booked(tries=2), ROOM])
+        .fault([booked(), ROOM, new("workers", name="ben")])
+        .fault([new("errors", text="reset")], ERROR)
+    )
+    (question,) = explore(run).findings
+    assert [row[0] for row in question.rows[1:]] == ["errors, new rows", "trips.tries", "workers, new rows"]
+    assert answered(run, question) == "pass"
+    assert explore(run, expect={"ignore": ["errors", "trips.tries"]}).findings[0].ignore[2:] == ["workers"]
+
+
+def test_lost_work_gets_the_headline_before_extra_rows():
+    shop = saga([audit(), new("parcels", size=1)])
+    assert "parcels gained no row" in shop.fault([audit(), audit()]).judgement().symptom.title
+    run = shop.fault([audit(), audit(), new("parcels", size=1)]).fault([audit()])
+    assert "parcels gained no row" in explore(run, again=run).why

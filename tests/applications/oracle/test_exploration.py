@@ -181,7 +181,7 @@ def test_question_is_unknown_until_its_line_answers_it_and_that_hides_nothing_el
     result = explore(SHOP.fault(rows))
     (finding,) = result.findings
     assert (result.verdict, finding.rows[1]) == ("unknown", ("refunds, new rows", "1 (amount 5)", "0"))
-    assert result.why.endswith("May the request leave that in refunds, beside its usual work?")
+    assert "refunds gained 1 row" in result.why
     answer = {"accept": dict.fromkeys(finding.keys, "It is a gift.")}
     assert explore(SHOP.fault(rows), expect=answer).verdict == "pass"
     assert explore(SHOP.fault(rows[1:]), expect=answer).findings[0].keys == ["POST /pay, lost: orders"]

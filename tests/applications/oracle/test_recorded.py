@@ -42,7 +42,7 @@ CAUSES = {
     # designs/designs.py has one bug. All else is a question.
     "designs": {
         "POST /forgotten/*, not undone: ledger": 1,
-        "other values": 1,
+        "other values: jobs.error, jobs.meta.waits, jobs.tries, jobs.worker": 1,
         "differs: session:{id}": 1,
         "differs: hits:{id}": 1,
     }

@@ -227,3 +227,14 @@ def test_second_refund_fails_although_double_entries_cancel_out():
     run = with_declined([BOOKED, *paid], [FAILED, *paid, *refund], [OK, CONFLICT])
     assert run.fault([FAILED, *paid, *refund], ERROR).verdict() == "pass"
     assert run.fault([FAILED, *paid, *refund, *refund], ERROR).verdict() == "not undone: ledger"
+
+
+def test_a_long_ending_is_told_by_how_it_differs_from_the_abort_in_the_scenario():
+    history = [step(name) for name in ("giving up", "releasing the room", "releasing the seat", "given up")]
+    declined = [FAILED, *history, CHARGE, REFUND]
+    run = with_declined([BOOKED, step("book"), CHARGE], declined, [OK, CONFLICT])
+    (question,) = explore(run.fault([*declined, REFUND], ERROR).fault(declined[:-2], ERROR)).findings
+    assert {key.removeprefix(f"{PAY}, undone with the usual rows of {PAY} #2, ") for key in question.keys} == {
+        "plus bank (POST /refunds, body.amount 50)",
+        "but without bank (POST /charges), bank (POST /refunds)",
+    }

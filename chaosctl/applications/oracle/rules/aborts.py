@@ -82,10 +82,34 @@ def find_abort(mismatch: Mismatch, attempt: Attempt, comparison: Comparison) -> 
     return Abort(
         wrong=Mismatch(wrong, missing),
         doubtful=Mismatch(doubtful + retried.surplus, retried.missing),
-        description=leftovers.describe(surplus + retried.surplus),
+        description=_describe(surplus + retried.surplus, leftovers, statuses),
         is_evident=leftovers.is_abort_evident,
         new_statuses=new_statuses,
     )
+
+
+def _describe(rows: list[Change], leftovers: Leftovers, statuses: Statuses) -> str:
+    """Return what an abort leaves: all its rows, or how they differ from a planned abort's if that is shorter.
+
+    The user knows a planned abort to be right, and would overlook the one row that differs in a list of ten.
+    """
+    texts = [leftovers.describe(rows)]
+    for request in statuses.planned_aborts:
+        planned = Leftovers(statuses.rows_of(request), statuses.for_request(request))
+        further, lacking = [], list(planned.rows)
+        for row in rows:
+            alike = [each for each in lacking if planned.outline(each) == leftovers.outline(row)]
+            if alike and (row in leftovers.possible_records or _have_own_amounts([row], statuses)):
+                lacking = without_rows(lacking, alike[:1])
+            else:
+                further.append(row)
+        text = f"the usual rows of {request}"
+        if further:
+            text += f", plus {leftovers.describe(further)}"
+        if lacking:
+            text += f", but without {planned.describe(lacking, with_amounts=False)}"
+        texts.append(text)
+    return min(texts, key=len)
 
 
 def _rows_finished_by_retry(mismatch: Mismatch, statuses: Statuses, comparison: Comparison) -> Mismatch:

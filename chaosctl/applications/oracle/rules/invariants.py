@@ -144,7 +144,7 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
 OTHER_VALUES = AnomalyType(
     "other values",
     "{sent}: {difference}",
-    "Is each of these columns only bookkeeping, such as a count of attempts or the name of a worker?",
+    "Is each of these only bookkeeping, such as a count of attempts, the name of a worker or an audit log?",
 )
 """Takes the place of those anomalies if `find_other_values` in `bookkeeping.py` finds such columns."""
 
@@ -175,7 +175,7 @@ def no_doubtful_changes(analysis: TrialAnalysis) -> Anomaly | None:
     elif closest.doubtful.missing:
         anomaly_type = DIFFERENT_ROWS
     elif closest.ending is Ending.NOTHING:
-        # A refund in place of the goods and one beside them are two questions, so that one answer does not hide both.
+        # A refund in place of the goods and one beside them have two keys, so that one answer does not hide both.
         anomaly_type = ROWS_INSTEAD
     else:
         anomaly_type = EXTRA_ROWS

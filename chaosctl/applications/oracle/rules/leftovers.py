@@ -321,6 +321,10 @@ class Leftovers:
         counts = Counter(self._describe_row(row, with_amounts=with_amounts) for row in rows)
         return ", ".join(text if count == 1 else f"{count} x {text}" for text, count in sorted(counts.items()))
 
+    def outline(self, row: Change) -> str:
+        """Return the text of one row without its amounts, by which it is recognised in another request's abort."""
+        return self._describe_row(row, with_amounts=row in self.possible_records)
+
     def _describe_row(self, row: Change, *, with_amounts: bool) -> str:
         aborted_paths = self._statuses.aborted_paths(row) + self._statuses.maybe_aborted_paths(row)
         if with_amounts and row in self.possible_records:

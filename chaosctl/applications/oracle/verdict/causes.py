@@ -105,9 +105,9 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
             symptom = replace(symptom, details=[why_it_forgets, *symptom.details])
         cause = Cause(f"lost in a crash of {target}", subjects)
         key = Cause(f"{request}, {cause.name}", subjects)
-    elif symptom.kind == "other values":  # All such columns of a search are one question.
-        cause, key = Cause(symptom.kind), Cause(symptom.kind, frozenset(symptom.columns))
-    elif symptom.leftovers:  # One question for a request, but each line of the answer allows exactly one ending.
+    elif symptom.kind == "other values":
+        cause = key = Cause(symptom.kind, frozenset(symptom.columns))
+    elif symptom.leftovers:
         cause = Cause(f"{route_of(trial.requests[0])}, undone")
         key = Cause(f"{request}, undone with {symptom.leftovers}")
     elif special := _special_cause(request, trial, symptom, warm_up):
@@ -218,6 +218,23 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
     return groups
 
 
+def join_questions(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]]:
+    """Return the groups with one question for all that may be bookkeeping, and one for all ways to give up.
+
+    Neither hides a bug, because the first lists each column and table, and the second has a line for each ending.
+    """
+    joined: defaultdict[Cause, list[Suspect]] = defaultdict(list)
+    for cause, group in groups.items():
+        for suspect in group:
+            if suspect.symptom.asks_about_bookkeeping:
+                joined[Cause("bookkeeping")].append(suspect)
+            elif suspect.symptom.is_question and suspect.symptom.leftovers:
+                joined[Cause("undone")].append(suspect)
+            else:
+                joined[cause].append(suspect)
+    return joined
+
+
 def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:
     """Return the groups after each has joined one with wider damage, if both are probably the same bug."""
     # The widest damage comes first, so that the order of the trials makes no difference.
@@ -258,6 +275,7 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
     kind_by_harm = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind
     return (
         bool(symptom.doubt),
+        bool(symptom.extra_tables),  # Those may be an audit log, which must not take the headline from a loss.
         worst_first.index(kind_by_harm),
         worst_first.index(symptom.kind),
         -len(symptom.subjects),

@@ -13,10 +13,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import JudgedRun, Judgement
+from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES
 from chaosctl.applications.oracle.verdict.causes import (
     Cause,
     Suspect,
     group_by_cause,
+    join_questions,
     keys_of,
     open_suspect,
     suspect_of,
@@ -45,7 +47,7 @@ def findings_of(
             not_accepted.append(suspect)
     findings = [
         replace(_finding(cause, group, repeated, search), ignore=_names_to_ignore(group, not_accepted, ignore))
-        for cause, group in group_by_cause(not_accepted).items()
+        for cause, group in join_questions(group_by_cause(not_accepted)).items()
     ]
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
 
@@ -135,16 +137,19 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     first = (confirmed or group)[0]
     symptom = first.symptom
     is_proven = confirmed or _needs_no_repetition(symptom, search)
+    question, subjects = symptom.doubt if symptom.is_question else "", symptom.subjects
+    if symptom.asks_about_bookkeeping:
+        question, subjects = OTHER_VALUES.question, sorted({name for each in group for name in each.symptom.subjects})
     return Finding(
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
         cause=str(cause),
-        keys=[] if symptom.kind == "other values" else keys_of(group),
-        question=symptom.doubt if symptom.is_question else "",
+        keys=keys_of(each for each in group if each.symptom.kind != "other values"),
+        question=question,
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
-        subjects=symptom.subjects,
+        subjects=subjects,
         rows=_rows(first, group),
         remedy=first.remedy,
         file=search.tests.get(first.name, ""),
@@ -156,13 +161,16 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
 def _names_to_ignore(group: list[Suspect], all_suspects: list[Suspect], ignored: Sequence[str]) -> list[str]:
     """Return a whole value for `expect.ignore` with which a finding would go, or nothing if there is none.
 
-    The line for extra rows also has the columns that are in question anywhere, because a file has only one such line.
+    The line for extra rows also has all that is in question anywhere, because a file has only one such line.
     """
     if not all(each.symptom.extra_tables or each.symptom.columns for each in group):
         return []
-    tables = {table for each in group for table in each.symptom.extra_tables}
+    in_question = [each for each in all_suspects if each.symptom.asks_about_bookkeeping]
+    tables = {table for each in group + in_question for table in each.symptom.extra_tables}
     related = [each.symptom for each in all_suspects if tables.issuperset(each.symptom.extra_tables)]
-    return [*ignored, *sorted(tables), *sorted({column for symptom in related for column in symptom.columns})]
+    columns = {column for symptom in related for column in symptom.columns}
+    covered = tuple(f"{table}." for table in tables)
+    return [*ignored, *sorted(tables), *sorted(column for column in columns if not column.startswith(covered))]
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
@@ -197,6 +205,10 @@ def _requests_of(group: list[Suspect]) -> list[str]:
 def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
     """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
+    if symptom.asks_about_bookkeeping:  # The user answers for all trials, and so must see the lines of them all.
+        by_name = {line.name: line for each in (*group, suspect) for line in each.symptom.differences}
+        rows = sorted((line.name, line.actual, line.expected) for line in by_name.values())
+        return [("", "with the fault", "without a fault"), *rows]
     if symptom.leftovers or not symptom.differences:
         return []
     if symptom.kind == "stays wrong":
@@ -206,8 +218,4 @@ def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
     else:
         when = "with the fault"
     heading = "", when, symptom.compared_with.lower()
-    lines = symptom.differences[:MAX_ROWS]
-    if symptom.kind == "other values":  # The user answers for the columns of all trials, and so must see them all.
-        by_name = {line.name: line for each in (*group, suspect) for line in each.symptom.differences}
-        lines = [by_name[name] for name in sorted(by_name)]
-    return [heading, *((line.name, line.actual, line.expected) for line in lines)]
+    return [heading, *((line.name, line.actual, line.expected) for line in symptom.differences[:MAX_ROWS])]

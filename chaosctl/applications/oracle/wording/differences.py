@@ -74,9 +74,9 @@ def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tri
     all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
     tables = analysis.in_write_order(tables_of(mismatch.changes))
 
-    ranked = []
+    ranked, extra_rows = [], []
     for kind in sorted(kinds_of(mismatch.changes)):
-        store, table, _verb = kind
+        store, table, verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
         expected_rows = comparison.comparable(all_expected[kind]) or rows.missing
         for line in _lines_for_kind(rows, expected_rows, len(all_actual[kind]), comparison):
@@ -84,7 +84,12 @@ def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tri
             is_only_other_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
             rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
             ranked.append((rank, line))
-    return [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
+            if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not is_doubled:
+                extra_rows.append(line)
+    lines = [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
+    if any(line.trend == "less" for line in lines):  # Beside lost work, extra rows may only log the attempts.
+        lines.sort(key=lambda line: line in extra_rows)
+    return lines
 
 
 def _lines_for_kind(rows: Mismatch, expected: list[Change], total: int, comparison: Comparison) -> list[Difference]:

@@ -58,6 +58,11 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_question: bool = False
     """Whether `doubt` asks the user. A yes means that the application is right."""
 
+    @property
+    def asks_about_bookkeeping(self) -> bool:
+        """Whether this is a question that a line for `expect.ignore` answers. A search asks all of those as one."""
+        return self.is_question and bool(self.columns or self.extra_tables)
+
 
 def symptom_of(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
     trial = analysis.trial
