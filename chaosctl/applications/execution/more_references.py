@@ -10,6 +10,9 @@ What looks wrong in a trial may have one of four harmless reasons, and each has 
 But the fault may have done lasting harm, which must not become the reference. So after a run that differs from the
 earlier ones, the programs are restarted, and a new *series* of reference runs begins. If two runs in a row differed,
 the trial keeps the second as its `later_run`.
+
+If the difference outlives the restart, it is either harm in the database or the name of a process. A second restart
+within the series tells them apart: the name changes again without any fault, and so counts as a value that varies.
 """
 
 from collections import Counter
@@ -38,7 +41,7 @@ from chaosctl.applications.records.trials import (
     Trial,
     WarmedUp,
 )
-from chaosctl.applications.reference.comparison import by_kind
+from chaosctl.applications.reference.comparison import by_kind, tables_of
 from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.values import Range
 from chaosctl.faults.schedule import Schedule
@@ -159,8 +162,9 @@ class MoreReferences:
                     is_question = isinstance(advice, SampleAgain) and advice.is_question and not trial.race
                     if not is_question or self._run_count(order) < REFERENCE_RUN_COUNT:
                         yield order, REFERENCE_RUN_COUNT
-        elif trial.has_broken_something and (differs_in or not self._has_shown_health(trial)):
-            yield (steps, None), 0  # One run is enough to look for lasting harm.
+        elif differs_in or (trial.has_broken_something and not self._has_shown_health(trial)):
+            for step in dict.fromkeys(steps):  # One run is enough to show lasting harm, or the name of a new process.
+                yield ([step], None), 0
 
     def _has_shown_health(self, trial: Trial) -> bool:
         """Return whether the fault was a restart or a failover of a program, or a retry has done the work after it."""
@@ -198,10 +202,30 @@ class MoreReferences:
         return isinstance(next_step(trial, reference), Done)
 
     async def _begin_series(self, order: Order) -> None:
+        harness = self.harness
         await self._observe_takeovers(order[0])
         await self.health.renew_programs()
-        for number in range(SERIES_LENGTH):
-            self.harness.add(replace(await self._take(order), begins_series=number == 0))
+        first = await self._take(order)
+        is_repaired = self._is_usual(first)
+        harness.add(replace(first, begins_series=True))
+        if not is_repaired:
+            # The other requests that write those tables learn it now too, because restarts take long.
+            others = list(self._with_same_tables(first))
+            for other in others:
+                harness.add(replace(await self._take(other), begins_series=True))
+            await self.health.renew_programs()
+            for other in others:
+                harness.add(await self._take(other))
+        for _ in range(SERIES_LENGTH - 1):
+            harness.add(await self._take(order))
+
+    def _with_same_tables(self, run: ReferenceRun) -> Iterator[Order]:
+        """Yield each other single request that changes one of the tables of a run."""
+        reference = self.harness.reference
+        tables = tables_of(reference.scope(run.requests).own(run.changes))
+        for step in self.harness.steps():
+            if [step.name] != run.requests and tables & reference.scope([step.name]).tables:
+                yield [step], None
 
     async def _take(self, order: Order) -> ReferenceRun:
         return self.harness.redacted(*order, await self.harness.observe_iteration(*order))

@@ -91,7 +91,7 @@ class TimerWatch:
             elif self._is_sweeper_blocked():
                 return ""
             elif held.is_abandoned:
-                return f"{self._program} ended its transaction before any check-back or sweeper came"
+                return f"{self._program} gave up waiting before any check-back or sweeper came"
             elif looked_ns - held.time_ns > (NEXT_ROUND_NS if cause in known_causes else self._limit_ns()):
                 known_causes.add(cause)
                 return f"no check-back or sweeper came within {(looked_ns - held.time_ns) // NS_PER_S} s"

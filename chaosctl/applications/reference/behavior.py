@@ -181,6 +181,7 @@ class Scope:
         changes = [change for run in self._runs for change in run.changes]
         self.tables = {change.table for change in changes if not change.is_foreign}
         """The tables that these requests change."""
+        self._kinds_of_requests = kinds_of(change for run in reference.runs for change in run.changes)
         self._shared_kinds: set[Kind] = set()
         """If every reference run changes a row of an earlier request, all requests share that row."""
         self._harmless_foreign_changes = _foreign(changes)
@@ -259,8 +260,15 @@ class Scope:
         idle_changes = self._warm_up.idle_changes
         has_request_id = change.is_foreign or (change.has_own_id and change.verb == "new")
         if has_request_id:  # Such a row is no heartbeat, unless the idle application writes rows with IDs too.
-            idle_changes = _foreign(idle_changes)
-        return _resembles(change, idle_changes)
+            return _resembles(change, _foreign(idle_changes))
+        return _resembles(change, idle_changes) or self._is_first_heartbeat(change)
+
+    def _is_first_heartbeat(self, change: Change) -> bool:
+        """Return whether a new process has added its row to a table in which the idle application updates one."""
+        if change.verb != "new" or kind_of(change) in self._kinds_of_requests:
+            return False
+        heartbeats = kinds_of(each for each in self._warm_up.idle_changes if not each.is_foreign)
+        return ("table", change.table, "changed") in heartbeats
 
     def _is_lease(self, change: Change) -> bool:
         """Return whether a row is a lease. Its holder and term change in a failover, which any fault may cause."""

@@ -29,7 +29,7 @@ Signature = tuple[Kind, frozenset[tuple[str, object]]]
 """The kind and the projected cells of a change. Two changes count as the same if their signatures are equal."""
 
 Series = list[list[Change]]
-"""The changes of each reference run that sent the same requests, with no restart in between."""
+"""The changes of each reference run that sent the same requests, since the programs were last repaired."""
 
 ABSENT = object()
 """Stands for a cell that a change does not have. None would not do, because it means NULL."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from chaosctl.applications.records.trials import ReferenceRun
+from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy
 from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, changed, new
 from tests.applications.oracle.test_exploration import explore
@@ -62,11 +62,14 @@ def test_only_a_long_hold_makes_a_race_a_question():
     assert held.verdict() == "other values?: trips"
 
 
-def test_a_race_is_not_blamed_for_a_name_that_a_restart_has_changed():
+def test_a_race_is_not_blamed_for_a_name_that_each_restart_changes():
     restarted = ReferenceRun(requests=[PAY], answers=[OK], changes=[booked(worker="cy"), ROOM], begins_series=True)
     run = SHOP.twice([booked(), ROOM], OK, CONFLICT)
     run = replace(run, reference_runs=(*run.reference_runs, restarted))
-    assert run.race([booked(worker="ben"), ROOM], OK, CONFLICT).verdict() == "other values?: trips"
+    assert run.race([booked(worker="ben"), ROOM], OK, CONFLICT).verdict() == "race: trips"
+    again = ReferenceRun(requests=[PAY], answers=[OK], changes=[booked(worker="dee"), ROOM])
+    run = replace(run, reference_runs=(*run.reference_runs, again))
+    assert run.race([booked(worker="ben"), ROOM], OK, CONFLICT).verdict() == "pass"
     assert run.race([booked(worker="ben", tries=2), ROOM], OK, CONFLICT).verdict() == "race: trips"
 
 
@@ -139,3 +142,14 @@ def test_lost_work_gets_the_headline_before_extra_rows():
     assert "parcels gained no row" in shop.fault([audit(), audit()]).judgement().symptom.title
     run = shop.fault([audit(), audit(), new("parcels", size=1)]).fault([audit()])
     assert "parcels gained no row" in explore(run, again=run).why
+
+
+def test_a_doubled_amount_gets_the_headline_before_the_rows_that_log_it():
+    run = saga([audit(), ROOM]).fault([audit(), audit(), changed("hotels", free=(9, 7))])
+    assert "hotels.free fell by 2" in run.judgement().symptom.title
+
+
+def test_a_double_click_may_get_202_only_if_its_work_is_done():
+    rows, accepted = [booked(), ROOM], Answer(status="202")
+    assert SHOP.twice(rows, OK, OK).race(rows, OK, accepted).verdict() == "pass"
+    assert SHOP.twice(rows * 2, OK, OK).race(rows, OK, accepted).verdict() == "other answer?: answers"

@@ -400,6 +400,14 @@ OTHERS = {
     "a table that nobody polls": (app([PAID]).fault([PAID, JOB_DONE]), "doubled: jobs"),
     "our own job does not end": (app([PAID, JOB_DONE], polled=["jobs"]).fault([PAID]), "lost: jobs"),
     "a heartbeat": (app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, HEARTBEAT]), "pass"),
+    "the heartbeat of a new process": (
+        app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, new("workers", a=1)]),
+        "pass",
+    ),
+    "a heartbeat hides no row of the request": (
+        app([PAID, new("workers", a=1)], idle_changes=[HEARTBEAT]).fault([PAID]),
+        "lost: workers",
+    ),
     "a heartbeat excuses no deletion": (
         app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, gone("workers", a=1)]),
         "doubled: workers",

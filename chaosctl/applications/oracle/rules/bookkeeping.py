@@ -8,15 +8,14 @@ a wrong price. So the trial is judged a second time, as if `expect.ignore` had t
     tables with extra rows, such as an audit log    still a finding, which prints the line that ignores them
 
 A column is never in question if it shows unfinished work, or if the request also changes it in a shared row.
-A race without a fault causes no retry, so its differences fail. The exception is a column that also differs between
-reference runs, such as a process ID after a restart, because the race need not have caused that difference.
+A race without a fault causes no retry, so its differences fail.
 """
 
 import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
+from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.statuses import is_text
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
@@ -43,10 +42,9 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
     If other tables stay wrong, the columns are returned too, so that the finding names only what is certain.
     """
     trial = analysis.trial
-    if not any(_distance(analysis)):
-        return None
     may_cause_retry = trial.has_broken_something or trial.until
-    changed_by_restarts = set() if may_cause_retry else _columns_changed_by_restarts(analysis)
+    if not (may_cause_retry and any(_distance(analysis))):
+        return None
     of_later_run = _paired_rows(analysis.later_diff, analysis) if analysis.later_diff else Mismatch([], [])
     later_columns = _columns_of(of_later_run, analysis)
     found = []
@@ -55,7 +53,7 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
         if not later_columns <= _columns_of(rows, analysis):
             rows = rows.plus(of_later_run)
         columns = sorted(_columns_of(rows, analysis))
-        if columns and (may_cause_retry or changed_by_restarts.issuperset(columns)):
+        if columns:
             rest = analysis.ignoring(columns)
             still_wrong = tables_of(rest.diffs[0].wrong.changes)
             is_side_issue = diff is analysis.closest and still_wrong.isdisjoint(tables_of(rows.changes))
@@ -82,18 +80,6 @@ def _distance(analysis: TrialAnalysis) -> tuple[int, int, int]:
     if closest is None:
         return 0, 0, 0
     return len(closest.wrong.changes), len(later.mismatch.changes) if later else 0, len(closest.doubtful.changes)
-
-
-def _columns_changed_by_restarts(analysis: TrialAnalysis) -> set[str]:
-    """Return the columns in which reference runs differ from each other after a restart, such as a process ID."""
-    columns: set[str] = set()
-    reference, scope = analysis.reference, analysis.scope
-    for run in reference.runs:
-        if run.begins_series and set(run.requests) <= set(analysis.trial.requests):
-            first = reference.runs_of(run.requests, run.race)[0]
-            diff = analysis.diff(Ending.NO_FAULT, scope.own(run.changes), scope.own(first.changes))
-            columns |= _columns_of(_paired_rows(diff, analysis), analysis)
-    return columns
 
 
 def _tables_with_more_rows(rows: Mismatch) -> Iterator[str]:

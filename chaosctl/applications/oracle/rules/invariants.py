@@ -410,8 +410,8 @@ def answers_serializable(analysis: TrialAnalysis) -> Anomaly | None:
     """Some serial order gives each answer that looks like a success. Any other may be a refusal with status 200."""
     if not analysis.knows_both_orders:
         return None
-    closest = analysis.closest
-    is_work_done = closest is not None and closest.ending in (Ending.ONCE, Ending.SERIAL)
+    with_all_work = [diff for diff in analysis.diffs if diff.ending in (Ending.ONCE, Ending.SERIAL)]
+    is_work_done = any(diff.is_match or diff is analysis.closest for diff in with_all_work)
     for position, answer in enumerate(analysis.trial.answers):
         if answer.status == "202" and is_work_done:  # "Accepted" promises the work, and no more.
             continue

@@ -74,7 +74,7 @@ def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tri
     all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
     tables = analysis.in_write_order(tables_of(mismatch.changes))
 
-    ranked, extra_rows = [], []
+    ranked, extra_rows, without_amount = [], [], []
     for kind in sorted(kinds_of(mismatch.changes)):
         store, table, verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
@@ -86,10 +86,20 @@ def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tri
             ranked.append((rank, line))
             if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not is_doubled:
                 extra_rows.append(line)
+                if not any(_has_amount(row, comparison) for row in rows.surplus):
+                    without_amount.append(line)
     lines = [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
-    if any(line.trend == "less" for line in lines):  # Beside lost work, extra rows may only log the attempts.
-        lines.sort(key=lambda line: line in extra_rows)
+
+    # Extra rows may only log the attempts, so they follow work that is lost, and amounts or calls that are doubled.
+    maybe_logs = extra_rows if any(line.trend == "less" for line in lines) else without_amount
+    harms = [line for line in lines if line.trend != "other" and line not in maybe_logs]
+    if harms and lines[0] in maybe_logs:
+        lines.sort(key=lambda line: line not in harms)
     return lines
+
+
+def _has_amount(row: Change, comparison: Comparison) -> bool:
+    return any(row.step_at(path) for path in _readable_paths(row, comparison))
 
 
 def _lines_for_kind(rows: Mismatch, expected: list[Change], total: int, comparison: Comparison) -> list[Difference]:
