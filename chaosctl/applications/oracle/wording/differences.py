@@ -84,13 +84,13 @@ def differences_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tri
             is_only_other_value = len(rows.surplus) == len(rows.missing) and line.trend == "other"
             rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
             ranked.append((rank, line))
-            if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not is_doubled:
+            if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not analysis.trial.race:
                 extra_rows.append(line)
                 if not any(_has_amount(row, comparison) for row in rows.surplus):
                     without_amount.append(line)
     lines = [line for _rank, line in sorted(ranked, key=lambda pair: pair[0])]
 
-    # Extra rows may only log the attempts, so they follow work that is lost, and amounts or calls that are doubled.
+    # After a fault, extra rows may only log the attempts. So they follow lost work, and doubled amounts or calls.
     maybe_logs = extra_rows if any(line.trend == "less" for line in lines) else without_amount
     harms = [line for line in lines if line.trend != "other" and line not in maybe_logs]
     if harms and lines[0] in maybe_logs:
