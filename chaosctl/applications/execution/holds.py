@@ -108,7 +108,8 @@ class Hold:
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
         if calls and not self.messages()[0].is_delivered:
             self._not_outlasted = "its connection had ended, so it could not be delivered"
-        elif self._trial.until == "timer" and not calls:  # Another thread's work must not pass for that of this claim.
+        elif self._trial.until == "timer" and not calls:
+            # The rows look final if another thread has done the job, so give the held thread time to repeat it.
             await self._clock.sleep(self._harness.work_pause_ns)
 
     async def _wait_until(self, has_happened: Callable[[], bool], held: LabelledMessage) -> bool:
