@@ -106,7 +106,10 @@ class TimerWatch:
         )
 
     def _is_taken_over(self) -> bool:
-        """Return whether another thread has done the whole job. A longer hold might end in the first one's timeout."""
+        """Return whether another thread has done the whole job. A longer hold might end in the first one's timeout.
+
+        All commits of the program must have come again, also those before the hold. A check-back repeats none of those.
+        """
         confirmations = (each for each in self._request.messages if each.is_answer and each.commits)
         work = [MessageKind(each.source, each.dest, each.label) for each in confirmations if each.dest == self._program]
         return bool(work) and not self._client.missing_since(self._held.time_ns, work)

@@ -9,6 +9,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, ignore_line, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
@@ -46,12 +47,12 @@ def _report(suspects: list[Suspect], ignored: tuple[str, ...]) -> CheckResult:
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
+    line = ignore_line([*ignored, *symptom.extra_tables, *symptom.columns])
+    if symptom.asks_about_bookkeeping:
+        answer = f"If yes, set in [expect]: {line}"
+        return untested(f"{symptom.title} {OTHER_VALUES.question}", Evidence(answer), *evidence)
     if symptom.extra_tables:
-        line = ignore_line([*ignored, *symptom.extra_tables, *symptom.columns])
         evidence.append(Evidence(f"If this is only bookkeeping, such as an audit log, set in [expect]: {line}"))
-    if symptom.is_question and symptom.kind == "other values":
-        answer = f"If yes, set in [expect]: {ignore_line([*ignored, *symptom.columns])}"
-        return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.
