@@ -37,6 +37,8 @@ class Watch(NamedTuple):
 
     messages: list[LabelledMessage]
     changes: list[Change]
+    stamped: set[str]
+    """The tables in which nothing but a time was set."""
 
     @property
     def has_work(self) -> bool:
@@ -54,6 +56,7 @@ class Idle(NamedTuple):
 
     kinds: set[MessageKind]
     changes: list[Change]
+    stamped: list[str]
     polled: list[str]
     work_pause_ns: int
 
@@ -88,8 +91,8 @@ class Background:
         """Return None if each must watch for itself: to wait for late work, or to see which of its replicas leads."""
         if not self._is_idle_at_once or any(nodes[1:] for nodes in self._client.system.replicas().values()):
             return None
-        warm_up = self._warm_up
-        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.polled, self._harness.work_pause_ns)
+        warm_up, pause_ns = self._warm_up, self._harness.work_pause_ns
+        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns)
 
     async def adopt(self, idle: Idle) -> bool:
         """Take what another instance has learned, and return True, if one round of its polls shows nothing else."""
@@ -101,6 +104,7 @@ class Background:
             return False
         self._client.background_kinds |= idle.kinds
         self._warm_up.idle_changes += idle.changes
+        self._warm_up.idle_stamped = idle.stamped
         self._warm_up.polled = idle.polled
         self._learn(watch)
         self._learn_pause(idle.work_pause_ns)
@@ -153,7 +157,9 @@ class Background:
         else:
             await self._clock.sleep(timeout_ns)
         changes = harness.redactor.redact(await harness.watcher.read())
-        return Watch(client.messages_since(since_ns), changes)
+        unchanged = harness.watcher.table_names() - {each.table for each in changes}
+        stamped = {table for table, _path in harness.watcher.new_times_s() if table in unchanged}
+        return Watch(client.messages_since(since_ns), changes, stamped)
 
     def learn_timers(self, watch: Watch, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
         """Learn these commits of a watch with their transactions, but no kind of message that requests cause too."""
@@ -162,12 +168,14 @@ class Background:
         messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
         written = {name for names in self.possible_ticks(messages).values() for name in names}
         changes = [each for each in watch.changes if is_among(each.table, written)]
-        self._learn(Watch([each for each in messages if kind_of(each) not in kinds_of_requests], changes))
+        stamped = {table for table in watch.stamped if is_among(table, written)}
+        self._learn(Watch([each for each in messages if kind_of(each) not in kinds_of_requests], changes, stamped))
 
     def _learn(self, watch: Watch) -> None:
         client, warm_up = self._client, self._warm_up
         client.background_kinds.update(map(client.kind_of, watch.messages))
         warm_up.idle_changes += watch.changes
+        warm_up.idle_stamped = sorted(watch.stamped.union(warm_up.idle_stamped))
         warm_up.polls = sorted({(kind.source, kind.dest) for kind in client.background_kinds})
         touched = {name for message in watch.messages for name in message.reads | message.writes}
         warm_up.polled = sorted(touched.union(warm_up.polled))

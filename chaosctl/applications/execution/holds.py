@@ -53,7 +53,7 @@ class Hold:
         self._timeout_ns = harness.application.timeout_ns
         self._given_up_ns = 0
         self._held_s = self._hung_s = 0.0
-        self._not_outlasted = self._expired_lock = ""
+        self._not_outlasted = self._expired_lock = self._timed_out_call = ""
         self._has_stale_write = False
         self._request = harness.reference.warm_up.request(step.name)
         is_patient = trial.until and (trial.race or trial.until == "timer")
@@ -67,6 +67,7 @@ class Hold:
             not_outlasted=self._not_outlasted,
             expired_lock=self._expired_lock,
             has_stale_write=self._has_stale_write,
+            timed_out_call=self._timed_out_call,
         )
 
     def messages(self) -> list[LabelledMessage]:
@@ -90,8 +91,14 @@ class Hold:
             await self._outlast_call(held)
 
     def release(self) -> None:
-        if self._trial.until and (messages := self.messages()):
+        messages = self.messages()
+        if messages and self._trial.until:
             self._held_s = round((self._clock.now_ns() - messages[0].time_ns) / NS_PER_S, 1)
+        elif messages:
+            held = messages[0]
+            earlier = [each for each in self._client.activity_since(self._since_ns) if each.id < held.id]
+            calls = [each for each in earlier if each.is_refusable]
+            self._timed_out_call = next((each.label for each in (*calls, held) if each.is_abandoned), "")
         self.is_released.set()
 
     async def wait_for_answers(self) -> None:

@@ -49,8 +49,8 @@ def _report(suspects: list[Suspect], ignored: tuple[str, ...]) -> CheckResult:
     evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
     line = ignore_line([*ignored, *symptom.extra_tables, *symptom.columns])
     if symptom.asks_about_bookkeeping:
-        answer = f"If yes, set in [expect]: {line}"
-        return untested(f"{symptom.title} {OTHER_VALUES.question}", Evidence(answer), *evidence)
+        answer = f"If yes, set in [expect]: {line}"  # Also as evidence, because a long reason is truncated.
+        return untested(f"{symptom.title} {OTHER_VALUES.question} {answer}", Evidence(answer), *evidence)
     if symptom.extra_tables:
         evidence.append(Evidence(f"If this is only bookkeeping, such as an audit log, set in [expect]: {line}"))
     if symptom.is_question:

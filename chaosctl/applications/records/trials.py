@@ -283,6 +283,8 @@ class WarmUp(Record, kw_only=True):
     polled: list[str] = []
     """The tables and keys that the idle application touches."""
     idle_changes: list[Change] = []
+    idle_stamped: list[str] = []
+    """The tables in which the idle application only sets a time to now, which makes no `Change`."""
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
     """Those that are read."""
@@ -380,7 +382,7 @@ NO_REFERENCE_FOR_LEADER = "no reference run had shown what another replica write
 
 
 class HoldResult(FrozenRecord, frozen=True, kw_only=True):
-    """How a fault with `until` has held its message."""
+    """How a race, or a fault with `until`, has held its message."""
 
     held_s: float = 0.0
     hung_s: float = 0.0
@@ -391,6 +393,8 @@ class HoldResult(FrozenRecord, frozen=True, kw_only=True):
     """The lock that the hold has outlasted."""
     has_stale_write: bool = False
     """Whether the servers still took all writes of that lock's old holder, whatever its request then answered."""
+    timed_out_call: str = ""
+    """In a race without `until`: a call that a program gave up during the hold, which makes that a long one."""
 
 
 class Injection(FrozenRecord, frozen=True, kw_only=True):

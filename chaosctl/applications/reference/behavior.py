@@ -111,7 +111,8 @@ class ReferenceBehavior:
     def scope(self, requests: Iterable[str]) -> "Scope":
         """Return the scope of these requests, which is cached until the runner has added something."""
         names = frozenset(requests)
-        version = len(self.runs) + len(self.warm_up.requests) + len(self.warm_up.idle_changes)
+        warm_up = self.warm_up
+        version = len(self.runs) + len(warm_up.requests) + len(warm_up.idle_changes) + len(warm_up.idle_stamped)
         cached_version, scope = self._scopes.get(names, (None, None))
         if scope is None or cached_version != version:
             scope = Scope(self, names)
@@ -268,7 +269,7 @@ class Scope:
         if change.verb != "new" or kind_of(change) in self._kinds_of_requests:
             return False
         heartbeats = kinds_of(each for each in self._warm_up.idle_changes if not each.is_foreign)
-        return ("table", change.table, "changed") in heartbeats
+        return ("table", change.table, "changed") in heartbeats or change.table in self._warm_up.idle_stamped
 
     def _is_lease(self, change: Change) -> bool:
         """Return whether a row is a lease. Its holder and term change in a failover, which any fault may cause."""

@@ -168,6 +168,7 @@ class Connection:
         self._tls_filter = TlsFilter(accepts=server in traffic.servers_with_tls)
         self._ids_by_exchange: dict[int, frozenset[str]] = {}
         self._in_transit: dict[int, LabelledMessage] = {}
+        self._unanswered: LabelledMessage | None = None  # An HTTP request or a mail. Other calls may need no answer.
 
     def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
         return self._tls_filter.apply(data, from_client=from_client) if self._traffic.denies_tls else (data, b"")
@@ -196,6 +197,7 @@ class Connection:
             self._traffic.working_links.add((client, self._server))
             message = self._label_frame(frame, source, dest)
             self._in_transit[message.id] = message
+            self._unanswered = message if message.is_refusable else None
             self._traffic.announce(message, _sent_row(message))
             yield frame.start, message
 
@@ -206,6 +208,7 @@ class Connection:
         answer = self._decoder.refusal(message.exchange, message.refusal_status)
         if answer is not None:
             del self._in_transit[message.id]
+            self._unanswered = None
             self._log(message, "dropped", "refused")
         return answer
 
@@ -217,6 +220,8 @@ class Connection:
     def client_left(self) -> None:
         for message in self._in_transit.values():
             message.is_abandoned = True
+        if self._unanswered:
+            self._unanswered.is_abandoned = True
 
     def close(self) -> None:
         """Log the messages that were read but never delivered as dropped."""

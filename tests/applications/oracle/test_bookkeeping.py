@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy
 from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, changed, new
@@ -60,6 +61,7 @@ def test_only_a_long_hold_makes_a_race_a_question():
     assert run.race(rows, OK, CONFLICT).verdict() == "race: trips"
     held = run.fault(rows, OK, CONFLICT, fault=DELAY | {"until": "lock-expiry"}, requests=[PAY] * 2, race="twice")
     assert held.verdict() == "other values?: trips"
+    assert run.race(rows, OK, CONFLICT, timed_out_call="POST /rooms").verdict() == "other values?: trips"
 
 
 def test_a_race_is_not_blamed_for_a_name_that_each_restart_changes():
@@ -125,6 +127,14 @@ def test_one_way_to_give_up_is_one_question_whichever_optional_cells_it_has():
     assert len(explore(run.fault([booked("failed"), REFUND], ERROR)).findings) == 1
 
 
+def test_the_ignore_line_is_to_be_decided_first_because_it_changes_the_lines_to_accept():
+    run = saga([booked(), CHARGE]).fault([booked("failed"), CHARGE, REFUND], ERROR)
+    assert "`ignore` line" not in str(explore(run).findings[0].details)
+    findings = explore(run.fault([booked(tries=2), CHARGE])).findings
+    (abort,) = [each for each in findings if not each.ignore]
+    assert "`ignore` line of this report first" in abort.details[-1]
+
+
 def test_rows_that_only_an_error_adds_join_the_question_about_columns():
     run = (
         SHOP.fault([booked(tries=2), ROOM])
@@ -135,6 +145,13 @@ def test_rows_that_only_an_error_adds_join_the_question_about_columns():
     assert [row[0] for row in question.rows[1:]] == ["errors, new rows", "trips.tries", "workers, new rows"]
     assert answered(run, question) == "pass"
     assert explore(run, expect={"ignore": ["errors", "trips.tries"]}).findings[0].ignore[2:] == ["workers"]
+
+
+@pytest.mark.parametrize("rows", [[booked(tries=2), ROOM], [booked(), ROOM, new("workers", name="ben")]])
+def test_a_single_run_asks_the_same_question_as_a_search(rows):
+    run = SHOP.fault(rows)
+    (question,) = explore(run).findings
+    assert f"{question.question} If yes, set in [expect]: ignore" in Changes().judge(run.recording()).why
 
 
 def test_lost_work_gets_the_headline_before_extra_rows():

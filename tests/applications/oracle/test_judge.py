@@ -404,6 +404,10 @@ OTHERS = {
         app([PAID], idle_changes=[HEARTBEAT]).fault([PAID, new("workers", a=1)]),
         "pass",
     ),
+    "the first of heartbeats that only set a time": (
+        app([PAID], idle_stamped=["workers"]).fault([PAID, new("workers", a=1)]),
+        "pass",
+    ),
     "a heartbeat hides no row of the request": (
         app([PAID, new("workers", a=1)], idle_changes=[HEARTBEAT]).fault([PAID]),
         "lost: workers",
@@ -679,7 +683,7 @@ def renamed(run, names):
         row.newest_of = {new_names[path]: tables for path, tables in row.newest_of.items()}
         row.table, row.cells = new_names[row.table], {new_names[path]: pair for path, pair in row.cells.items()}
     mentions = [run.warm_up.polled, run.warm_up.tables, *(each.tables for each in run.warm_up.effects.values())]
-    mentions += [each.first_attempt.written_after_fault for each in run.trials]
+    mentions += [run.warm_up.idle_stamped, *(each.first_attempt.written_after_fault for each in run.trials)]
     messages = [each for request in run.warm_up.requests for each in request.messages]
     mentions += [names for each in messages for names in (each.reads, each.writes)]
     for tables in mentions:

@@ -8,7 +8,7 @@ a wrong price. So the trial is judged a second time, as if `expect.ignore` had t
     tables with extra rows, such as an audit log    still a finding, which prints the line that ignores them
 
 A column is never in question if it shows unfinished work, or if the request also changes it in a shared row.
-A race without a fault causes no retry, so its differences fail.
+A plain race causes no retry, so its differences fail. But if a call has timed out during its hold, that was a long one.
 """
 
 import re
@@ -42,7 +42,7 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
     If other tables stay wrong, the columns are returned too, so that the finding names only what is certain.
     """
     trial = analysis.trial
-    may_cause_retry = trial.has_broken_something or trial.until
+    may_cause_retry = trial.has_broken_something or trial.until or trial.hold.timed_out_call
     if not (may_cause_retry and any(_distance(analysis))):
         return None
     of_later_run = _paired_rows(analysis.later_diff, analysis) if analysis.later_diff else Mismatch([], [])

@@ -29,6 +29,10 @@ from chaosctl.applications.records.trials import WarmUp
 
 MAX_ROWS = 12
 
+IGNORE_FIRST = (
+    "Decide on the `ignore` line of this report first, and run `chaosctl check`. That may change the lines below."
+)
+
 _Repeated = Mapping[str, Suspect | None]
 """The repetitions by the name of their trial: None if it ended well."""
 
@@ -49,6 +53,10 @@ def findings_of(
         replace(_finding(cause, group, repeated, search), ignore=_names_to_ignore(group, not_accepted, ignore))
         for cause, group in join_questions(group_by_cause(not_accepted)).items()
     ]
+    if any(finding.ignore for finding in findings):
+        for finding in findings:
+            if finding.question and not finding.ignore:
+                finding.details.append(IGNORE_FIRST)
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
 
 

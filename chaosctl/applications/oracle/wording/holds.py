@@ -8,6 +8,13 @@ from chaosctl.applications.records.trials import Trial
 
 TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
+_OUTLASTED = {
+    "recovery": "meanwhile, a program ended a prepared branch",
+    "timer": "meanwhile, a check-back or a sweeper came",
+    "timeout": "it arrived after the caller had given up",
+    "compensation": "it arrived after the caller had given up",
+}
+
 
 def how_held(trial: Trial) -> list[str]:
     """Return what a finding says about the hold."""
@@ -18,12 +25,10 @@ def how_held(trial: Trial) -> list[str]:
         ]
     if trial.until == "poll":
         return [f"{held}, while a later row was committed and polled. A reader with `id > position` skips the first."]
-    if trial.until == "recovery":
-        return [f"{held}: {trial.hold.not_outlasted or 'meanwhile, a program ended a prepared branch'}."]
-    if trial.until == "timer":
-        return [f"{held}: {trial.hold.not_outlasted or 'meanwhile, a check-back or a sweeper came'}."]
-    if trial.until in ("timeout", "compensation"):
-        return [f"{held}: {trial.hold.not_outlasted or 'it arrived after the caller had given up'}."]
+    if trial.until in _OUTLASTED:
+        return [f"{held}: {trial.hold.not_outlasted or _OUTLASTED[trial.until]}."]
+    if call := trial.hold.timed_out_call:
+        return [f"{_held_message(trial)} was held for so long that a program gave up waiting for {call}."]
     return []
 
 
