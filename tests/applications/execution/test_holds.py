@@ -197,11 +197,15 @@ worker = { start = ["python3", "jobs.py", "worker", "{db:5432}"] }
 """
 
 
-@pytest.mark.parametrize(("claim", "label"), [("statement", "UPDATE jobs"), ("transaction", "COMMIT (UPDATE jobs)")])
-def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes(claim, label):
+def plant_jobs(more_toml=""):
     require("postgresql")
     shutil.copy(Path(__file__).with_name("planted_jobs.py"), "jobs.py")
-    Path("jobs.toml").write_text(JOBS)
+    Path("jobs.toml").write_text(JOBS + more_toml)
+
+
+@pytest.mark.parametrize(("claim", "label"), [("statement", "UPDATE jobs"), ("transaction", "COMMIT (UPDATE jobs)")])
+def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes(claim, label):
+    plant_jobs()
     fault = hold("POST /jobs/*", "db", "worker", f"answer to {label}", until="timer")
     bug, twin = (f'system.environment={{ CLAIM = "{claim}", BUG = "{value}" }}' for value in "10")
     assert "totals.amount rose by 10" in run_trial("jobs", fault, ExitCode.REGRESSED, bug)
@@ -209,9 +213,7 @@ def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_pass
 
 
 def test_the_name_and_the_heartbeat_of_a_restarted_worker_are_neither_harm_nor_a_job():
-    require("postgresql")
-    shutil.copy(Path(__file__).with_name("planted_jobs.py"), "jobs.py")
-    Path("jobs.toml").write_text(JOBS + '[system.environment]\nCLAIM = "statement"\nBUG = "0"\n')
+    plant_jobs('[system.environment]\nCLAIM = "statement"\nBUG = "0"\n')
     process = run_chaosctl("explore", "jobs.toml", "--workers", "2")
     assert process.returncode == ExitCode.PASSED, process.stdout + process.stderr
     assert "What the idle application changes too: workers" in process.stdout
@@ -228,9 +230,7 @@ NOTICES = "{notices:80}"
 
 @pytest.mark.parametrize("message", [("worker", "notices", "POST /jobs/*"), ("notices", "db", "INSERT notices")])
 def test_a_race_that_outlasts_a_timeout_does_not_fail_for_the_count_of_tries(message):
-    require("postgresql")
-    shutil.copy(Path(__file__).with_name("planted_jobs.py"), "jobs.py")
-    Path("jobs.toml").write_text(JOBS + NOTICES)
+    plant_jobs(NOTICES)
     race = hold("POST /jobs/*", *message, race="twice")
     settings = "expect.ignore=[]", "expect.deadline=20s", "system.services.api.entry=true"
     assert 'ignore = ["jobs.tries"]' in run_trial("jobs", race, ExitCode.UNKNOWN, *settings)
