@@ -394,7 +394,7 @@ class HoldResult(FrozenRecord, frozen=True, kw_only=True):
     has_stale_write: bool = False
     """Whether the servers still took all writes of that lock's old holder, whatever its request then answered."""
     timed_out_call: str = ""
-    """In a race without `until`: a call that a program gave up during the hold, which makes that a long one."""
+    """In a race without `until`: a call that its caller had given up when the hold ended, and so may have retried."""
 
 
 class Injection(FrozenRecord, frozen=True, kw_only=True):

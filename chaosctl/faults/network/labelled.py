@@ -59,7 +59,10 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """Its statements, abridged, with `?` for each value."""
     is_delivered: bool = False
     is_abandoned: bool = False
-    """Whether the client has closed the connection before this message was delivered, or for HTTP, answered."""
+    """Whether the client has closed the connection before this message was delivered.
+
+    An HTTP request or a mail is also abandoned if it was delivered, but not yet answered.
+    """
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0

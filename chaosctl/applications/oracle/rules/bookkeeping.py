@@ -8,7 +8,8 @@ a wrong price. So the trial is judged a second time, as if `expect.ignore` had t
     tables with extra rows, such as an audit log    still a finding, which prints the line that ignores them
 
 A column is never in question if it shows unfinished work, or if the request also changes it in a shared row.
-A plain race causes no retry, so its differences fail. But if a call has timed out during its hold, that was a long one.
+A plain race causes no retry, so its differences fail. If its hold has made a call time out, the caller may retry,
+so that race counts as a long hold.
 """
 
 import re

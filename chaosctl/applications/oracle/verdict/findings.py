@@ -30,7 +30,8 @@ from chaosctl.applications.records.trials import WarmUp
 MAX_ROWS = 12
 
 IGNORE_FIRST = (
-    "Decide on the `ignore` line of this report first, and run `chaosctl check`. That may change the lines below."
+    "Decide on the `ignore` line of this report first, and then run `chaosctl check`. The lines below may change, "
+    "because they leave out the tables and columns that you ignore."
 )
 
 _Repeated = Mapping[str, Suspect | None]
