@@ -29,6 +29,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.timers import Timers
+from chaosctl.services.experiment.application_model import require_application
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import Run
 from chaosctl.services.linux.tcp_pipe import Endpoint
@@ -88,7 +89,7 @@ def _message(kind: str, body: str) -> bytes:
 
 def _proxy(recorder: Recorder) -> Relay:
     file = Path(__file__).with_name("checkout.toml")
-    experiment = load_plan(file, seed=0, overrides=[], simulate=False).experiment
+    experiment = require_application(load_plan(file, seed=0, overrides=[], simulate=False).experiment, file)
     nodes = experiment.system.replicas()
     journal = Journal(cast("Runtime", Timers()), recorder)
     journal.begin()

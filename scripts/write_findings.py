@@ -25,6 +25,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.experiment.model import ServiceExperiment, ServiceTable
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
 
@@ -73,15 +74,19 @@ def _run(name: str) -> dict[str, Any] | None:
 def _setting(one: Experiment, other: Experiment, name: str = "") -> str:
     """Format the options in which `one` differs from `other`. Fall back to `name`, then to its explicit options."""
     mine, others = _options(one), _options(other)
-    service = one.system.tested_server
-    assert service is not None, "findings are about real systems"
+    service = _server(one)
     shown = {key: value for key, value in mine.items() if value != others[key]} or (service.options if not name else {})
     return ", ".join(f"`{key} = {toml_text(value)}`" for key, value in shown.items()) or f"`{name or 'default'}`"
 
 
+def _server(experiment: Experiment) -> ServiceTable:
+    server = experiment.system.tested_server if isinstance(experiment, ServiceExperiment) else None
+    assert server is not None, "findings are about real systems"
+    return server
+
+
 def _options(experiment: Experiment) -> dict[str, Any]:
-    service = experiment.system.tested_server
-    assert service is not None, "findings are about real systems"
+    service = _server(experiment)
     assert service.kind is not None, "findings are about built-in systems"
     return msgspec.structs.asdict(load_system(service.kind).Options(**service.options))
 

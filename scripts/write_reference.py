@@ -20,6 +20,7 @@ import inspect
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple, cast, get_args, get_origin
@@ -42,6 +43,8 @@ from chaosctl.faults.node_faults import Offset
 from chaosctl.patterns import load_pattern
 from chaosctl.reports.ci import document
 from chaosctl.runner.catalogue import catalogue, load_fault, load_workload
+from chaosctl.runner.subjects import SUBJECTS, load_scope
+from chaosctl.services.experiment.model import RequestTable
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 
@@ -72,7 +75,7 @@ TYPE_NAMES = (
     (model.Latency, "duration or [distribution](network.md#latency)"),
     (model.When, "[trigger](faults.md#when)"),
     (model.Match, "[table](faults.md#match)"),
-    (model.RequestTable, "[request](services.md#a-request-of-a-service)"),
+    (RequestTable, "[request](services.md#a-request-of-a-service)"),
 )
 
 
@@ -123,7 +126,7 @@ def keys(directive: re.Match[str]) -> Iterator[Key]:
         example, _, default_on_page = line.partition("  # ")
         steps = f"{directive['argument']}.{example.partition(' = ')[0]}".strip(".").split(".")
         path = tuple(int(step) if step.isdigit() else step for step in steps)
-        table = _table_at(path[:-1], file)
+        table = _table_with(path, file)
         attribute = attribute_of(table, steps[-1])
         field = table.model_fields[attribute]
         meaning, default = _split_default(key_docstrings(table)[steps[-1]])
@@ -167,9 +170,18 @@ def _merged(whole: TomlTable, part: TomlTable) -> TomlTable:
     return whole | part | {key: _merged(whole[key], part[key]) for key in shared}
 
 
-def _table_at(path: Sequence[Any], value: Any) -> type[model.Table]:
-    """Return the class of the table at this path of a parsed file."""
-    table: Any = model.Experiment
+def _table_with(path: Sequence[Any], file: TomlTable) -> type[model.Table]:
+    """Return the class of the table that has the key at this path, in the simplest subject that has such a key."""
+    for subject in reversed(SUBJECTS):
+        with suppress(KeyError):
+            table = _table_at(load_scope(subject).model, path[:-1], file)
+            attribute_of(table, path[-1])
+            return table
+    raise KeyError(path)
+
+
+def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[model.Table]:
+    """Return the class of the table at this path below `table`, whose parsed TOML is `value`."""
     for step in path:
         value = value[step] if isinstance(step, int) else value.get(step, {})
         item = list_item_type(table) or dict_value_type(table)

@@ -36,7 +36,7 @@ from chaosctl.reports.ci import github, tidy_csv
 from chaosctl.reports.formatting import first_paragraph
 from chaosctl.reports.searches import compare_answer, compare_text
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.compare import (
@@ -161,14 +161,14 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
 
 def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
     """Return the docstring of each varied option of a built-in pattern or workload, because "hot=1" says little."""
-    pattern = pattern_of(experiment)
+    pattern = subject_of(experiment).pattern
     workload = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
     meanings = {}
     for text in varied:
         table, _, name = text.partition("=")[0].strip().rpartition(".")
         if table == "workload.options" and workload in catalogue().workloads:
             meanings[name] = option_docstrings(catalogue().workload_options(workload)).get(name)
-        elif table == "system.options" and pattern and experiment.system.pattern in catalogue().patterns:
+        elif table == "system.options" and pattern and experiment.system.subject in catalogue().patterns:
             meanings[name] = option_docstrings(pattern.options).get(name)
     return {name: meaning for name, meaning in meanings.items() if meaning}
 

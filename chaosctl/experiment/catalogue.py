@@ -29,8 +29,8 @@ class Catalogue:
     `chaosctl.runner.catalogue.catalogue()` returns the real one. Tests build smaller ones.
     """
 
-    subjects: Collection[str]
-    """The keys of `[system]` that name a subject, such as "pattern"."""
+    subjects: Mapping[str, Collection[str]]
+    """The kinds of subject, each with the dotted keys that name it in a file, such as "system.pattern"."""
     load_scope: Callable[[str], type[Any]]
     """Returns the subclass of `validation.scope.Scope` that has a subject's defaults and validation."""
 
@@ -68,8 +68,9 @@ class Catalogue:
 
     activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""
-    placeholder_kind: str | None = None
-    """For a recorded run: the `kind` of service that stands for a file of the user, which must not be loaded."""
+    is_for_recording: bool = False
+    """Whether the experiment is loaded to judge a recorded run. A user's file that only starts the system must then not
+    be executed."""
 
     @property
     def all_checks(self) -> tuple[str, ...]:

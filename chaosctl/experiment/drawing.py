@@ -91,9 +91,7 @@ class _Scale:
 
 def _caption(experiment: Experiment) -> str:
     system = experiment.system
-    subject = " ".join(system.command or ()) or system.subject
-    if system.broken:
-        subject += f" ({system.broken})"
+    subject = f"{system.subject} ({system.broken_variant})" if system.broken_variant else system.subject
 
     workload = experiment.workload
     if workload.script:

@@ -11,12 +11,14 @@ from pathlib import Path
 
 import tomli
 
-from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.model import GENERATED
+from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.runner.subjects import SUBJECTS
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, resolve_all
 from chaosctl.support.text import escape_controls
 
-EXPERIMENT_KEYS = Experiment.model_fields.keys() - {"name", "description"}
+EXPERIMENT_KEYS = PatternExperiment.model_fields.keys() - {"name", "description", GENERATED}
 """One of these makes a file an experiment, even if it lacks `system`. The files of other tools have names too."""
 
 
@@ -49,7 +51,10 @@ def may_be_experiment(file: Path) -> bool:
         data = tomli.loads(file.read_text(encoding="utf-8"))
     except (ValueError, RecursionError):
         return True
-    if not data or data.keys() & EXPERIMENT_KEYS or isinstance(data.get("application"), str):
+    if not data or data.keys() & EXPERIMENT_KEYS:
+        return True
+    # Other tools have tables of such names too, but no single value or list.
+    if any(isinstance(data.get(key), str | list) for kind in SUBJECTS.values() for key in kind.keys):
         return True
     return bool(get_close_matches("system", map(str.lower, data), cutoff=0.8))  # "sytem", but not "build-system".
 

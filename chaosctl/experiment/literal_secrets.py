@@ -6,11 +6,11 @@ In the patterns below, the group `value` is the secret, and `name` is the word t
 """
 
 import re
+from collections.abc import Iterable
 from typing import Any
 
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.values import TomlTable
-from chaosctl.experiment.variables import tables_with_secrets
 from chaosctl.support import masking
 
 _KEYWORD = (
@@ -45,12 +45,12 @@ SETTING = re.compile(r"""\s*"?(?P<key>[\w.-]+)"?\s*[=:]\s*["'`]?(?P<value>[^\s"'
 """A line of an INI, YAML, TOML or JSON file that sets a key to one word."""
 
 
-def hide_secrets(data: TomlTable) -> None:
-    """Replace the literal secrets in a parsed file by references, in place.
+def hide_secrets(tables: Iterable[TomlTable]) -> None:
+    """Replace the literal secrets in these tables of a parsed file by references, in place.
 
     Every variable that the file then refers to is registered for masking, which hides its value in chaosctl's output.
     """
-    for table in tables_with_secrets(data).values():
+    for table in tables:
         table.update(_with_references(table))
         for name in masking.references(table):
             masking.register(name)

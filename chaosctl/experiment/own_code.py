@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
@@ -28,27 +29,30 @@ FAULT_KEYS = ("faults.*.kind",)
 WORKLOAD_KEYS = ("workload.kind",)
 CHECK_KEYS = ("expect.checks.*", "expect.violates.*")
 METRIC_KEYS = ("highlight.*", "expect.thresholds.*.metric")
-SYSTEM_KEYS = ("system.services.*.kind",)
-ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEYS, *SYSTEM_KEYS, "swarm.*.*")
+ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEYS, "swarm.*.*")
 
 
-def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
+def read_own_code(data: TomlTable, subject_keys: Sequence[str], diagnostics: Diagnostics) -> UserCode:
     """Read the files that the raw TOML names. Raises BadInput if one is missing.
 
-    In `data`, this sets `code_folder`, and makes the file name in the `kind` of a service absolute.
+    `subject_keys` are the further keys at which the subject's model may name one. In `data`, this makes the names at
+    those keys absolute, and sets `code_folder`.
     """
-    files = _files_at(data, ALL_KEYS)
+    files = _files_at(data, (*ALL_KEYS, *subject_keys))
     if not files:
         return UserCode()
     folder = _code_folder(data, diagnostics.file, list(files.values()))
     data["code_folder"] = str(folder)
 
-    for path, name in _files_at(data, SYSTEM_KEYS).items():
+    for path, name in _files_at(data, subject_keys).items():
         # The process beside each node loads this file, and has no `code_folder`.
         file = folder / name if os.path.isfile(folder / name) else Path(name)
         files[path] = str(file.absolute())
-        _system, _services, service, _kind = path
-        data["system"]["services"][service]["kind"] = files[path]
+        *steps, key = path
+        table: Any = data
+        for step in steps:
+            table = table[step]
+        table[key] = files[path]
 
     code = UserCode.read(folder, files.values())
     for path, name in files.items():

@@ -7,7 +7,7 @@ a while, so it gets the check "eventual-reads" in place of "linearizable".
 The promises "no-fsync" and "no-durability" change no checks. They remove some default faults of a service.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import NamedTuple
 
 DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
@@ -77,10 +77,3 @@ def election_checks(promises: Collection[str], *, has_terms: bool, awaits_takeov
     if "stale-leader" not in promises:
         checks.append("leader-steps-down")
     return [*checks, "leader-in-the-end"]
-
-
-def why_it_forgets(name: str, kind: str | None, options: Mapping[str, object]) -> str | None:
-    """Return why a server loses what it has acknowledged when it crashes, or None if it should not."""
-    if kind != "redis" or options.get("sync") != "default":
-        return None
-    return f"{name} is a Redis without `appendonly yes`, so a crash loses the jobs that it has acknowledged."

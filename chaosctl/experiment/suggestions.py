@@ -1,6 +1,7 @@
 """Suggests the valid name for a misspelt one or a synonym, and builds the related phrases of error messages."""
 
 import difflib
+import os
 from collections.abc import Collection, Iterable, Sequence
 
 from chaosctl.experiment.values import short_toml_text
@@ -74,6 +75,12 @@ def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "")
     if key and (name := synonym_of(word, names)):
         hint = f' Write {key} = "{name}".'
     return f"unknown {noun} {short_toml_text(word)}.{hint}"
+
+
+def unset_variable_text(name: str) -> str:
+    closest = nearest_name(name, list(os.environ))
+    advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
+    return f"the environment variable {name} is not set. {advice}"
 
 
 def suggestion(word: str, names: Sequence[str]) -> str:

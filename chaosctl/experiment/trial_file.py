@@ -17,20 +17,24 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.experiment.toml.compose_file import read_experiment_file
+from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
-from chaosctl.experiment.toml.parsing import decode, parse
+from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.toml.short_form import expand_short_form, write_short_form
-from chaosctl.experiment.validation.scope import APPLICATION_KEYS, Scope
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.experiment.variables import fill_plain_variables
+from chaosctl.services.experiment.application_model import ApplicationExpect
+from chaosctl.services.experiment.model import ServiceExpect
+from chaosctl.services.experiment.paths import make_paths_absolute
 from chaosctl.support.text import safe_name
 
-INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
+INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle", GENERATED)
 """The keys that come from the application's file."""
 
 INHERITED_WORKLOAD_KEYS = ("timeout", "scenario", "folder")
+
+INHERITED_EXPECT_KEYS = tuple(key for key in ApplicationExpect.model_fields if key not in ServiceExpect.model_fields)
 
 CLIENT_TIMEOUT = "10s"
 """Longer than under load, because a trial may hold a request, or send it to a program that has just started."""
@@ -50,17 +54,12 @@ def trial_file(
     return "\n".join(lines) + "\n"
 
 
-def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
-    """Return the file that `application` names, or None if there is no such key. Raises BadInput.
+def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path:
+    """Return the file that `application` names. Raises BadInput.
 
     For "../../shop.toml", we first look for shop.toml beside this file. So the user can copy a file of trials next to
     the application's file without correcting the path.
     """
-    if "application" not in data:
-        if "set" in data:
-            diagnostics.add(("set",), "needs `application`.", at_key=True)
-        return None
-
     declared_path = str(data["application"])
     folder = Path(diagnostics.file).parent
     candidates = (folder / Path(declared_path).name, folder / declared_path)
@@ -76,21 +75,22 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
     if not isinstance(overrides, list) or not all(isinstance(override, str) for override in overrides):
         diagnostics.add(("set",), 'must be a list such as ["system.environment.MODE=test"].')
     diagnostics.raise_if_any()
+    assert application_file is not None, "its absence has been raised"
     return application_file
 
 
-def with_application(data: TomlTable, file: Path, scope_class: type[Scope]) -> TomlTable:
+def with_application(data: TomlTable, file: Path) -> TomlTable:
     """Return `data` with the system, the requests and the effects of the application's `file`, which must be valid."""
     application = _read(file)
     apply_overrides(application, data.get("set", []))
 
     expand_short_form(application, Diagnostics(str(file)))
     fill_plain_variables(application, Diagnostics(str(file)))
-    scope_class.make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
+    make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
     inherited: TomlTable = {"recovery_timeout": RECOVERY_TIMEOUT} | _only(application, INHERITED_TOP_LEVEL_KEYS)
-    inherited["expect"] = _only(application.get("expect", {}), APPLICATION_KEYS)
+    inherited["expect"] = _only(application.get("expect", {}), INHERITED_EXPECT_KEYS)
     workload = _only(application.get("workload", {}), INHERITED_WORKLOAD_KEYS)
     inherited["workload"] = {"rate": 0, "timeout": CLIENT_TIMEOUT} | workload  # Clients send only what trials need.
     # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.

@@ -1,4 +1,4 @@
-"""Fills in `${NAME}` in an experiment file, except in the texts that may hold secrets.
+"""Fills in `${NAME}` in a file of services, except in the texts that may hold secrets.
 
 Every run folder gets a copy of the experiment, and run folders are shared. So there are two kinds of texts:
 
@@ -14,15 +14,13 @@ from collections.abc import Iterator
 from pathlib import PurePath
 from typing import Any
 
-from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.suggestions import unset_variable_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
+from chaosctl.services.experiment.application_model import ApplicationExperiment
 from chaosctl.support import masking
 from chaosctl.support.user_code import is_user_file
-
-SECRET_TABLES = {"system": ("services", "environment"), "expect": ("effects", "pending")}
-"""The tables that may hold secrets, by their parent. Command faults and a scenario may hold them too."""
 
 PLAIN_KEYS = (
     *("folder", "kind", "ca_file", "start_timeout", "network", "after", "service", "times", "timeout"),
@@ -36,7 +34,7 @@ SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 def fill_plain_variables(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace the references in the plain texts of a parsed file, in place. Raises BadInput if one is not set."""
-    tables = tables_with_secrets(data)
+    tables = ApplicationExperiment.tables_with_secrets(data)
     secret_paths = {path for table_path, table in tables.items() for path in _secret_paths(table, table_path)}
     earlier_error_count = len(diagnostics)
     for parent, path in list(_texts(data, ())):
@@ -45,12 +43,6 @@ def fill_plain_variables(data: TomlTable, diagnostics: Diagnostics) -> None:
             parent[key] = _filled(parent[key], path, diagnostics)
     if len(diagnostics) > earlier_error_count:  # A text such as "${TIMEOUT}" would cause further errors.
         diagnostics.raise_if_any()
-
-
-def unset_variable_text(name: str) -> str:
-    closest = nearest_name(name, list(os.environ))
-    advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
-    return f"the environment variable {name} is not set. {advice}"
 
 
 def _texts(parent: Any, path: KeyPath) -> Iterator[tuple[Any, KeyPath]]:
@@ -73,20 +65,6 @@ def _filled(text: str, path: KeyPath, diagnostics: Diagnostics) -> str:
 
 
 # Where secrets may be.
-
-
-def tables_with_secrets(data: TomlTable) -> dict[KeyPath, TomlTable]:
-    """Return the tables of a parsed file that may hold secrets, by their paths."""
-    tables: dict[KeyPath, TomlTable] = {}
-    for number, fault in children(data.get("faults")):
-        if isinstance(number, int) and isinstance(fault, dict) and fault.get("kind") == "command":
-            tables["faults", number] = fault
-    if isinstance(workload := data.get("workload"), dict) and "scenario" in workload:
-        tables[("workload",)] = workload
-    for name, keys in SECRET_TABLES.items():
-        if isinstance(parent := data.get(name), dict):
-            tables |= {(name, key): parent[key] for key in keys if isinstance(parent.get(key), dict)}
-    return tables
 
 
 def _secret_paths(parent: Any, path: KeyPath) -> Iterator[KeyPath]:

@@ -23,7 +23,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
-from chaosctl.experiment.promises import PROMISES, promises_for, why_it_forgets
+from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
@@ -177,8 +177,8 @@ def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) 
 
 def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
     crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
-    for name, service in run.experiment.system.services.items():
-        if name in crashed and (why := why_it_forgets(name, service.kind, service.options)):
+    for name, why in run.recording.info.forgetful_servers.items():
+        if name in crashed:
             # A promise removes the default crashes, but not the one that a regression test aims.
             advice = (
                 ""

@@ -239,15 +239,10 @@ def _tested_text(run: StoredRun) -> str:
 def _system_text(run: StoredRun) -> str:
     """Name the system under test with its options and size. A known server also gets its version."""
     info = run.recording.info
-    system = run.experiment.system
-    subject = info.subject
-    options = system.options
-    if server := system.tested_server:
-        versions = run.metadata.get("versions")
-        version = versions.get("system", "") if isinstance(versions, dict) else ""
-        subject = f"{subject} {version}".rstrip()
-        options = server.options
-    return system_text(subject, system.broken, options, len(info.nodes))
+    versions = run.metadata.get("versions")
+    version = versions.get("system", "") if isinstance(versions, dict) else ""
+    subject = f"{info.subject} {version}".rstrip()
+    return system_text(subject, run.experiment.system.broken, info.shown_options, len(info.nodes))
 
 
 def _runtime_text(run: StoredRun) -> str:

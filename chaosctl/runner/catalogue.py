@@ -26,8 +26,7 @@ from chaosctl.support.user_code import is_user_file
 if TYPE_CHECKING:
     from chaosctl.analysis.metrics.metric import Metric
     from chaosctl.experiment.catalogue import Catalogue
-    from chaosctl.experiment.model import Experiment, FaultTable
-    from chaosctl.node.pattern import Pattern
+    from chaosctl.experiment.model import FaultTable
     from chaosctl.runner.workloads.workload import Workload
 
 
@@ -37,7 +36,7 @@ def catalogue() -> "Catalogue":
     from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - pydantic is slow to import.
 
     return Catalogue(
-        subjects=SUBJECTS,
+        subjects={name: kind.keys for name, kind in SUBJECTS.items()},
         load_scope=load_scope,
         patterns=tuple(PATTERNS),
         load_pattern=load_pattern,
@@ -56,12 +55,6 @@ def catalogue() -> "Catalogue":
         metric_types=lambda name: getattr(load_metric(name), "types", ()),
         workload_sends=_workload_sends,
     )
-
-
-def pattern_of(experiment: "Experiment") -> "Pattern | None":
-    """Return the pattern of an experiment, or None if it tests a program. Also activates the user's code."""
-    experiment.code.activate()  # The pattern may be a file of the user, which only this makes importable.
-    return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
 
 
 def load_fault(name: str) -> "type[FaultTable]":

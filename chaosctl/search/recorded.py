@@ -4,8 +4,8 @@ An experiment may name Python files, and loading a file executes it. That is a r
 someone else. There are two kinds of such files:
 
 - A file with code that the command needs, such as a check. We load it only if the user has run it before.
-- A file that describes how to start the system under test (`system.service.kind = "mine.py"`). Checking a run does not
-  start the system, so we never load this file. A placeholder takes its place.
+- A file that describes how to start the system under test, such as a server of the user's own. Checking a run does not
+  start the system, so we never load this file. The subject's `Scope` puts a placeholder in its place.
 """
 
 from collections.abc import Sequence
@@ -16,15 +16,10 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml.positions import path_text
-from chaosctl.experiment.toml.short_form import written_path
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.support.errors import BadInput
-from chaosctl.support.user_code import UserCode, is_user_file
-
-PLACEHOLDER_KIND = "recorded"
-"""Takes the place of the user's file in `system.service.kind`."""
+from chaosctl.support.user_code import UserCode
 
 
 def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experiment:
@@ -32,20 +27,8 @@ def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experime
 
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
-    services = run.experiment.system.services
-    overrides = list(changes)
-    for name, service in services.items():
-        if is_user_file(service.kind):
-            key = path_text(written_path(services, name))
-            # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
-            overrides += [f'{key}.kind="{PLACEHOLDER_KIND}"', f"{key}.options={{}}", "swarm={}"]
-
-    restricted_catalogue = replace(
-        catalogue(),
-        activate_code=partial(_activate_if_trusted, run),
-        placeholder_kind=PLACEHOLDER_KIND,
-    )
-    return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
+    restricted = replace(catalogue(), activate_code=partial(_activate_if_trusted, run), is_for_recording=True)
+    return load_file(run.folder / EXPERIMENT_FILE, restricted, changes)
 
 
 def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:

@@ -141,7 +141,7 @@ UNIT_BY_METRIC = {"availability": "share", "longest-unavailability": "s", "elect
 def catalogue() -> Catalogue:
     return Catalogue(
         load_check=lambda _name: object,
-        subjects=SUBJECTS,
+        subjects={name: kind.keys for name, kind in SUBJECTS.items()},
         load_scope=load_scope,
         patterns=tuple(PATTERNS),
         load_pattern=PATTERNS.__getitem__,

@@ -88,6 +88,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     # The nodes.
     subject: str = ""
     """What is tested, in a few words for reports; empty for an imported history."""
+    shown_options: dict[str, Any] = {}
+    """The options that the file gives to that subject, as it writes them."""
     regions: dict[str, tuple[str, ...]] = {}
     """The nodes of each region."""
     tolerates_exits: bool = False
@@ -96,6 +98,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """The databases and brokers of an application. They are chaosctl's own, and not under test."""
     shares_database: bool = False
     """Whether the nodes that serve clients have a database among `server_nodes`."""
+    forgetful_servers: dict[str, str] = {}
+    """The servers that are set up to lose acknowledged data in a crash, each with a sentence that says why."""
     ignored_changes: tuple[str, ...] = ()
     """The patterns of `expect.ignore`."""
     accepted_findings: tuple[str, ...] = ()
@@ -182,6 +186,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether the pattern promises that a running node answers or refuses each request: see `AlwaysAnswering`."""
     is_stepwise: bool = False
     """Whether the faults ran one at a time, each followed by a wait for recovery."""
+    has_drawn_faults: bool = False
+    """Whether a swarm drew the faults at random, so that some of them may have no effect."""
     promises: tuple[str, ...] = ()
     """The guarantees that `expect.promise` names, for a system that does not promise linearizability."""
 

@@ -50,7 +50,7 @@ def judge(
     else:
         checks = _judge_checks(recording, expect, check_names)
         thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-        gaps = coverage_gaps(recording, is_drawn=expect.drawn_faults, is_stopped=is_stopped)
+        gaps = coverage_gaps(recording, is_drawn=recording.info.has_drawn_faults, is_stopped=is_stopped)
     if is_stopped:
         checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
         # A threshold is about the whole run, whose rest could have met or missed it.

@@ -1,23 +1,22 @@
 """A Compose file in the place of an experiment file, as in `chaosctl explore compose.yaml -- pytest`.
 
-It stands for a few lines of TOML that name it. What it contains is a matter for `services/compose`.
+It stands for a few lines of TOML that name it.
 """
 
 import re
 from pathlib import Path
 
-from chaosctl.experiment.toml.parsing import read_file
 from chaosctl.experiment.values import toml_text
+from chaosctl.support.extensions import FOREIGN_FILES
 
 
 def is_compose_file(file: Path) -> bool:
-    return file.suffix in (".yaml", ".yml")
+    return file.suffix in FOREIGN_FILES
 
 
-def read_experiment_file(file: Path) -> bytes:
-    """Return the content of an experiment file, or the experiment that a Compose file stands for."""
-    content = read_file(file)  # Raises BadInput if it is missing.
-    return opening_lines(file.resolve().parent, file.name).encode() if is_compose_file(file) else content
+def as_experiment(file: Path) -> str:
+    """Return the experiment that a Compose file stands for."""
+    return opening_lines(file.resolve().parent, file.name)
 
 
 def opening_lines(folder: Path, compose: str | list[str]) -> str:

@@ -17,6 +17,8 @@ from chaosctl.experiment.toml.positions import Span
 from chaosctl.experiment.values import TomlTable, children
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.extensions import FOREIGN_FILES
+from chaosctl.support.registry import load
 
 MAX_FILE_BYTES = 1_000_000
 """A typical experiment has a few thousand."""
@@ -44,6 +46,17 @@ _COMMON_ERRORS = (
     (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write text in quotes: "{0}".'),
 )
 """Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched."""
+
+
+def read_experiment_file(file: Path) -> bytes:
+    """Return the content of an experiment file, or the experiment for which one of FOREIGN_FILES stands.
+
+    Raises BadInput if the file cannot be read.
+    """
+    content = read_file(file)
+    if file.suffix in FOREIGN_FILES:
+        return str(load(FOREIGN_FILES[file.suffix])(file)).encode()
+    return content
 
 
 def read_file(path: Path) -> bytes:

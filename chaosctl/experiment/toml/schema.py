@@ -6,62 +6,30 @@ It is weaker than `chaosctl validate`: a schema cannot check references, such as
 from collections.abc import Iterable
 from typing import Any
 
-from pydantic import BaseModel, TypeAdapter
+from pydantic import TypeAdapter
 from pydantic.json_schema import JsonSchemaMode, models_json_schema
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
-    CpuTable,
-    DiskTable,
-    EffectQuery,
     ExpectTable,
     Experiment,
     FaultTable,
+    GeneratedTable,
     Latency,
-    LinkRule,
-    Match,
-    NetworkTable,
-    OperationTable,
-    QueryTable,
-    RequestTable,
-    ScriptStep,
-    ServiceTable,
-    Stage,
-    SystemTable,
+    Table,
     Threshold,
-    VerifyTable,
-    When,
     WorkloadTable,
 )
+from chaosctl.experiment.pattern_model import PatternSystem
 from chaosctl.experiment.toml.docstrings import key_docstrings
+from chaosctl.experiment.toml.type_hints import dict_value_type, list_item_type, union_members
 from chaosctl.experiment.values import ALLOWS_PERCENTAGE, PERCENTAGE_SCHEMA, Duration
 
 Schema = dict[str, Any]
 """A JSON Schema, or a part of one."""
 
 REFERENCE_TEMPLATE = "#/$defs/{model}"
-
-TABLES = (
-    SystemTable,
-    ServiceTable,
-    RequestTable,
-    NetworkTable,
-    LinkRule,
-    DiskTable,
-    CpuTable,
-    WorkloadTable,
-    Stage,
-    ScriptStep,
-    When,
-    Match,
-    ExpectTable,
-    Threshold,
-    VerifyTable,
-)
-"""The nested tables of a file, except for faults, latencies and those of an application."""
-
-APPLICATION_TABLES = (OperationTable, QueryTable, EffectQuery)
 
 # In place of a built-in name, a file may name one of the user's Python files. Such a fault may have any keys.
 OWN_FILE_SCHEMA = {"type": "string", "pattern": r"\.py$"}
@@ -70,10 +38,11 @@ OWN_FAULT_SCHEMA = {"type": "object", "properties": {"kind": OWN_FILE_SCHEMA}, "
 
 def schema(catalogue: Catalogue) -> Schema:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
+    roots: dict[str, type[Experiment]] = {name: catalogue.load_scope(name).model for name in catalogue.subjects}
     faults = {name: catalogue.load_fault(name) for name in catalogue.faults}
-    models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
-    models += [Latency, *DISTRIBUTIONS.values()]
-    definitions, name_of = _generate_definitions(models)
+    definitions, name_of = _generate_definitions(
+        tables_within([*roots.values(), *faults.values(), *DISTRIBUTIONS.values()])
+    )
 
     # The model declares only the base classes of faults and latencies, so pydantic knows no alternatives. We replace
     # each base class by the union of its subclasses. An editor picks the subclass by its `kind` or `distribution`.
@@ -87,53 +56,74 @@ def schema(catalogue: Catalogue) -> Schema:
     definitions[name_of[Latency]] = _one_of(latency_names, or_else=TypeAdapter(Duration).json_schema())
 
     # Editors offer the valid names, and show the docstring of each key.
-    _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
     for model, name in name_of.items():
-        _allow_percentages(definitions[name], model)
-        _add_descriptions(definitions[name], model)
+        if issubclass(model, GeneratedTable):
+            definitions[name] = {"type": "object", "description": GeneratedTable.__doc__}
+        elif properties := definitions[name].get("properties"):  # Unions have none.
+            _add_valid_values(properties, model, catalogue)
+            _allow_percentages(definitions[name], model)
+            _add_descriptions(definitions[name], model)
 
-    experiment = definitions.pop(name_of[Experiment])  # The root is the schema itself, and not one of its `$defs`.
-    del experiment["required"]  # `name` and `duration` have defaults, and a file of trials inherits `system`.
+    # A file must fit the model of one subject, and have a key that names that subject.
+    for subject, root in roots.items():
+        del definitions[name_of[root]]["required"]  # Loading fills these in, or the file inherits them.
+        definitions[name_of[root]]["anyOf"] = [_requiring(key) for key in catalogue.subjects[subject]]
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "chaosctl experiment",
-        **{key: value for key, value in experiment.items() if key != "title"},
+        "anyOf": [{"$ref": REFERENCE_TEMPLATE.format(model=name_of[root])} for root in reversed(roots.values())],
         "$defs": dict(sorted(definitions.items())),
     }
 
 
-def _generate_definitions(models: list[type[BaseModel]]) -> tuple[dict[str, Schema], dict[type[BaseModel], str]]:
+def tables_within(models: Iterable[type[Table]]) -> list[type[Table]]:
+    """Return these tables, and all that their keys can hold."""
+    tables = list(dict.fromkeys(models))
+    for table in tables:  # The list grows.
+        for field in table.model_fields.values():
+            inner = list_item_type(field.annotation) or dict_value_type(field.annotation) or field.annotation
+            members = [each for each in union_members(inner) if isinstance(each, type) and issubclass(each, Table)]
+            tables += [each for each in members if each not in tables]
+    return tables
+
+
+def _requiring(dotted_key: str) -> Schema:
+    key, _, rest = dotted_key.partition(".")
+    return {"required": [key], "properties": {key: _requiring(rest)}} if rest else {"required": [key]}
+
+
+def _generate_definitions(models: list[type[Table]]) -> tuple[dict[str, Schema], dict[type[Table], str]]:
     """Return pydantic's definitions by name, and the name that it gave to each model."""
-    inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
+    inputs: list[tuple[type[Table], JsonSchemaMode]] = [(model, "validation") for model in models]
     references, generated = models_json_schema(inputs, ref_template=REFERENCE_TEMPLATE)
     names = {model: references[model, mode]["$ref"].removeprefix("#/$defs/") for model, mode in inputs}
     return _without_defaults(generated["$defs"]), names
 
 
-def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Catalogue) -> None:
+def _add_valid_values(properties: Schema, model: type[Table], catalogue: Catalogue) -> None:
     """Let editors offer the catalogue's names where the model accepts any string, and allow what loading converts."""
-    properties[ServiceTable]["files"] = {"type": "object", "additionalProperties": {"type": ["string", "object"]}}
-    properties[SystemTable]["pattern"] = _name_or_file(catalogue.patterns)
-    properties[WorkloadTable]["kind"] = _name_or_file(catalogue.workloads)
-    properties[Threshold]["metric"] = _name_or_file(catalogue.dimensions_by_metric())
-    for key in ("min", "max"):
-        properties[Threshold][key] = {"type": ["number", "string"]}
-    for key in ("checks", "violates"):
+    if issubclass(model, PatternSystem):
+        properties["pattern"] = _name_or_file(catalogue.patterns)
+    elif issubclass(model, WorkloadTable) and "kind" in properties:
+        properties["kind"] = _name_or_file(catalogue.workloads)
+    elif issubclass(model, Threshold):
+        properties["metric"] = _name_or_file(catalogue.dimensions_by_metric())
+        properties |= {key: {"type": ["number", "string"]} for key in ("min", "max")}
+    elif issubclass(model, ExpectTable):
         # Any string is valid. The enum is there so that editors offer the built-in names.
         check = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
-        properties[ExpectTable][key] = {"type": "array", "items": check}
+        properties |= {key: {"type": "array", "items": check} for key in ("checks", "violates") if key in properties}
 
 
-def _allow_percentages(definition: Schema, model: type[BaseModel]) -> None:
+def _allow_percentages(definition: Schema, model: type[Table]) -> None:
     for key, field in model.model_fields.items():
         if ALLOWS_PERCENTAGE in field.metadata:
             definition["properties"][key] = {"anyOf": [definition["properties"][key], PERCENTAGE_SCHEMA]}
 
 
-def _add_descriptions(definition: Schema, model: type[BaseModel]) -> None:
-    if properties := definition.get("properties"):  # Unions have none.
-        for key, text in key_docstrings(model).items():
-            properties[key]["description"] = text
+def _add_descriptions(definition: Schema, model: type[Table]) -> None:
+    for key, text in key_docstrings(model).items():
+        definition["properties"][key]["description"] = text
 
 
 def _name_or_file(names: Iterable[str]) -> Schema:

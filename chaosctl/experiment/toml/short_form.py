@@ -6,9 +6,10 @@ keys as the file has them, and a saved experiment has the short form again.
 
 from collections.abc import Collection
 
-from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.values import TomlTable
+
+SINGLE_SERVICE_NAME = "service"
 
 _SHORT_PATH = ("system", "service")
 

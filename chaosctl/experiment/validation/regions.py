@@ -34,7 +34,7 @@ def check_regions(scope: Scope) -> None:
     workload = scope.experiment.workload
     for number, region in enumerate(workload.regions):
         scope.check_region(region, ("workload", "regions", number))
-    if workload.regions and (workload.script or scope.experiment.has_own_requests):
+    if workload.regions and workload.script:
         problem = "works only with a generated load. Here, each request is sent from beside the node that gets it."
         scope.diagnostics.add(("workload", "regions"), problem, at_key=True)
     elif workload.regions and scope.experiment.is_closed_loop and (workload.clients or 0) % len(workload.regions):

@@ -21,7 +21,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from chaosctl.analysis.history.event_types.runner import CpuUsed
-from chaosctl.experiment.model import CpuTable
+from chaosctl.experiment.pattern_model import CpuTable
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
 from chaosctl.runner.cluster.maelstrom_services import Service

@@ -1,23 +1,26 @@
 """A pattern as the subject. It declares its times, checks and roles, so chaosctl has to assume none of them."""
 
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict, replace
 
 from chaosctl.analysis.history.recording import RunInfo
-from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
+from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import AlwaysAnswering, server_of
+from chaosctl.node.pattern import AlwaysAnswering, Pattern, server_of
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.cluster.backends import BackendState, create_backends, server_class
+from chaosctl.runner.cluster.cpu import CpuRouter
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
 from chaosctl.runner.health import Serving
@@ -54,12 +57,16 @@ class PatternSubject(Subject):
 
     default_runtime = "simulation"
     has_points = True
+    experiment: PatternExperiment
+    pattern: Pattern
 
-    def __init__(self, experiment: Experiment) -> None:
+    def __init__(self, experiment: PatternExperiment) -> None:
         system = experiment.system
-        self._name = system.pattern or ""
-        self.pattern = pattern = load_pattern(self._name)
+        self._name = system.pattern
+        pattern = load_pattern(self._name)
         super().__init__(experiment, pattern)
+        if experiment.cpu:
+            self.make_router = partial(CpuRouter, experiment.cpu)
         self.always_answers = isinstance(pattern.roles, AlwaysAnswering)
         self.deployment_class = AlwaysAnsweringDeployment if self.always_answers else PatternDeployment
 
@@ -140,6 +147,14 @@ class PatternSubject(Subject):
             'Use `chaosctl run` without --simulate, and set runtimes = ["processes"] and why in [expect].'
         )
 
+    def why_not_on_processes(self) -> str:
+        if self.experiment.cpu is None:
+            return ""
+        return (
+            "cpu: cannot run on processes, which use this machine's real processors. "
+            "Use `chaosctl run --simulate`, or remove [cpu]."
+        )
+
     def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
         node = Node(host, self.pattern, launch.settings)
         self._passes_of_nodes.append(node.passes)
@@ -169,6 +184,9 @@ class PatternSubject(Subject):
         # The path of a user's file must be absolute, because each node has its own working directory.
         name = str(self.experiment.code.folder / self._name) if is_user_file(self._name) else self._name
         return NodeProgram(None, name, explains_its_exit=True)
+
+    def node_settings(self, settings: Settings) -> Settings:
+        return replace(settings, broken=self.experiment.system.broken, disk_sync=self.experiment.disk.sync)
 
     # What it tells the recording.
 

@@ -6,6 +6,7 @@ If that is 2 s, the nodes get at least 3 rounds of 2 s to settle.
 
 from pathlib import Path
 
+from chaosctl.experiment.node_model import NodeExperiment
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.programs import resolve_command
 from chaosctl.runner.subjects.deployment import Deployment, Parts
@@ -42,11 +43,12 @@ class ProgramDeployment(Deployment):
 class ProgramSubject(Subject):
     """The subject of a file with `system.command`."""
 
+    experiment: NodeExperiment
     deployment_class = ProgramDeployment
 
     def locate_programs(self, file: Path) -> None:
         super().locate_programs(file)
-        command = resolve_command(self.experiment.system.command or (), file, "system.command")
+        command = resolve_command(self.experiment.system.command, file, "system.command")
         system = self.experiment.system.model_copy(update={"command": command})
         self.experiment = self.experiment.model_copy(update={"system": system})
 
@@ -54,4 +56,4 @@ class ProgramSubject(Subject):
         return "system.command: your own node cannot be simulated. Use `chaosctl run` without --simulate."
 
     def node_program(self) -> NodeProgram:
-        return NodeProgram(tuple(self.experiment.system.command or ()))
+        return NodeProgram(tuple(self.experiment.system.command))

@@ -96,7 +96,7 @@ class Column:
     def expected_failure(self) -> ExpectedFailure | None:
         if self.experiment.expect.verdict != "fail":
             return None
-        return ExpectedFailure(self.experiment.name, self.experiment.system.broken)
+        return ExpectedFailure(self.experiment.name, self.experiment.system.broken_variant or None)
 
     def as_sweep(self) -> Sweep:
         """Return the results as a sweep, which groups the failures and decides the exit code."""

@@ -16,12 +16,11 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.experiment.model import SINGLE_SERVICE_NAME
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.toml.short_form import service_tables
+from chaosctl.experiment.toml.short_form import SINGLE_SERVICE_NAME, service_tables
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
 from chaosctl.services.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
 from chaosctl.services.compose.image import image_of
@@ -34,6 +33,7 @@ from chaosctl.services.compose.project import (
 )
 from chaosctl.services.compose.remedies import Remedies, free_file_name, remedies_for
 from chaosctl.services.compose.servers import has_append_only_file, kind_of
+from chaosctl.services.experiment.model import generated_table
 from chaosctl.services.experiment.validation.service_keys import is_reserved_name
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
@@ -58,7 +58,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     if not isinstance(system, dict) or "compose" not in system:
         return
     own_tables = service_tables(system)
-    if own_tables and all("container" in table for table in own_tables.values()):  # A run has saved this experiment.
+    containers = generated_table(data, "containers")
+    if own_tables and own_tables.keys() <= containers.keys():  # A run has saved this experiment.
         return
 
     if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not own_tables:
@@ -86,6 +87,10 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     _link_unmentioned_services(tables)
     for name in programs_among(tables):
         _add_command_before_start(name, tables, own_tables.get(name, {}).get("start_timeout", ONCE_TIMEOUT))
+    for name, table in tables.items():
+        containers[name] = table.pop("container")
+        if "container" in own_tables.get(name, {}):  # It is no key of a service, which validation reports.
+            table["container"] = own_tables[name]["container"]
     system["services"] = tables
 
 
@@ -187,7 +192,7 @@ def _as_texts(value: object) -> list[str]:
 
 
 def derive_tables(services: dict[str, ComposeService], project: ComposeProject) -> dict[str, TomlTable]:
-    """Return what the Compose file says about each service, in the keys of `ServiceTable`."""
+    """Return what the Compose file says about each service, in the keys of `ServiceTable`, and as `container`."""
     return {name: _derive_table(service, services, project) for name, service in services.items()}
 
 

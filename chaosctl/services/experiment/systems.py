@@ -5,10 +5,15 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.toml.short_form import service_tables
+from chaosctl.experiment.values import TomlTable
 from chaosctl.services.experiment.workloads import INTERFACES
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import System, load_system
 from chaosctl.support.user_code import is_user_file
+
+PLACEHOLDER_KIND = "recorded"
+"""Takes the place of the user's file in `kind` while a recorded run is judged."""
 
 SystemClass = type[System]
 
@@ -20,15 +25,28 @@ def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the class for a service's `kind`, or None if there is none."""
     if not isinstance(kind, str):
         return None
-    exists = Path(kind).is_file() if is_user_file(kind) else kind in (*SYSTEMS, catalogue.placeholder_kind)
+    exists = (
+        Path(kind).is_file()
+        if is_user_file(kind)
+        else kind in SYSTEMS or (catalogue.is_for_recording and kind == PLACEHOLDER_KIND)
+    )
     return system_loader(catalogue)(kind) if exists else None
 
 
 def system_loader(catalogue: Catalogue) -> LoadSystem:
     """Return `load_system`, or for a recorded run a function that never executes a file of the user."""
-    if catalogue.placeholder_kind is None:
+    if not catalogue.is_for_recording:
         return load_system
     return lambda kind: load_system(kind) if kind in SYSTEMS else _PlaceholderSystem
+
+
+def replace_own_kinds(data: TomlTable) -> None:
+    """Put PLACEHOLDER_KIND in the place of each file of the user in a parsed file, so that none is executed."""
+    for service in service_tables(data["system"]).values():
+        if is_user_file(service.get("kind")):
+            # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
+            service.update(kind=PLACEHOLDER_KIND, options={})
+            data["swarm"] = {}
 
 
 class _PlaceholderSystem(System):

@@ -17,8 +17,7 @@ from typing import Any
 
 import trio
 
-from chaosctl.experiment.model import NetworkTable
-from chaosctl.experiment.placement import NodesByRole
+from chaosctl.experiment.model import NetworkTable, NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux import switch

@@ -27,8 +27,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.experiment.model import NetworkTable
-from chaosctl.experiment.placement import NodesByRole
+from chaosctl.experiment.model import NetworkTable, NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import NOT_KEPT, RESET, TCP_DATA, Delivery, Network

@@ -9,13 +9,13 @@ from typer.testing import CliRunner
 from chaosctl import BadInput
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
-from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.model import Experiment, SystemTable
 from chaosctl.experiment.validation.scope import Scope
-from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.catalogue import catalogue as cached_catalogue
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.subjects import SUBJECTS, SubjectClasses
+from chaosctl.runner.subjects import SUBJECTS, SubjectKind
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 
@@ -43,8 +43,14 @@ class SnippetTable(SystemTable):
         return "a snippet"
 
 
+class SnippetExperiment(Experiment):
+    subject_name = "snippet"
+    noun = "a snippet"
+    system: SnippetTable
+
+
 class SnippetScope(Scope):
-    system_table = SnippetTable
+    model = SnippetExperiment
 
     @classmethod
     def add_defaults(cls, data, _catalogue, _diagnostics):
@@ -72,7 +78,10 @@ class SnippetSubject(Subject):
 
 
 def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(monkeypatch, tmp_path):
-    monkeypatch.setitem(SUBJECTS, "snippet", SubjectClasses(f"{__name__}:SnippetSubject", f"{__name__}:SnippetScope"))
+    monkeypatch.setitem(
+        SUBJECTS, "snippet", SubjectKind(("system.snippet",), f"{__name__}:SnippetScope", f"{__name__}:SnippetSubject")
+    )
+    catalogue = cached_catalogue.__wrapped__
     with pytest.raises(BadInput, match=r"system\.snippet: never answers"):
         load(f'{EXPERIMENT}system.snippet = "pass"', catalogue())
     experiment = load(f"{EXPERIMENT}system.snippet = {json.dumps(ECHO_SOURCE)}", catalogue())

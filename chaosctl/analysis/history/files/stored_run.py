@@ -38,8 +38,6 @@ from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetr
 from chaosctl.analysis.history.files.search_documents import BaselineComparison, Step
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
-from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.toml.short_form import expand_short_form
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
@@ -51,26 +49,11 @@ T = TypeVar("T")
 # The parts of experiment.toml that reports show.
 
 
-class StoredService(msgspec.Struct):
-    """One table in `[system.services]` of a stored experiment."""
-
-    kind: str = ""
-    options: dict[str, Any] = {}
-
-
 class StoredSystem(msgspec.Struct):
     """The `[system]` table of a stored experiment."""
 
     broken: str = ""
     """The name of the deliberate bug, if the system is a broken variant of a built-in protocol."""
-    services: dict[str, StoredService] = {}
-    options: dict[str, Any] = {}
-
-    @property
-    def tested_server(self) -> StoredService | None:
-        """The service with a `kind` if it is the only one."""
-        servers = [service for service in self.services.values() if service.kind]
-        return servers[0] if len(servers) == len(self.services) == 1 else None
 
 
 class StoredExpect(msgspec.Struct):
@@ -216,7 +199,6 @@ def _interruption_notes(folder: Path, *, has_finished: bool) -> list[str]:
 def _read_experiment(path: Path) -> StoredExperiment:
     try:
         data = tomli.loads(path.read_text(encoding="utf-8"))
-        expand_short_form(data, Diagnostics(str(path)))
         return msgspec.convert(data, StoredExperiment)
     except FileNotFoundError:
         return StoredExperiment()

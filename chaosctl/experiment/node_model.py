@@ -1,0 +1,23 @@
+"""The keys that only the file of a Maelstrom node has: the user's program, which speaks the protocol of nodes."""
+
+from chaosctl.experiment.model import Experiment, SystemTable
+
+
+class NodeSystem(SystemTable):
+    """Your own node."""
+
+    command: list[str]
+    """The program and arguments of a node that speaks the Maelstrom protocol. No shell is involved."""
+
+    @property
+    def subject(self) -> str:
+        return f"your node {' '.join(self.command)}".strip()
+
+
+class NodeExperiment(Experiment):
+    """A file with `system.command`."""
+
+    subject_name = "node"
+    noun = "a Maelstrom node"
+
+    system: NodeSystem

@@ -1,0 +1,102 @@
+"""The tables and keys that only the file of a pattern has.
+
+Its nodes are written against chaosctl's own library, so chaosctl can model their disks and processors, and verify them.
+"""
+
+from typing import Any
+
+from pydantic import Field
+
+from chaosctl.experiment.model import Experiment, Placement, SystemTable, Table, TableWithOptions
+from chaosctl.experiment.values import Duration
+from chaosctl.node.pattern import Pattern
+
+
+class PatternSystem(SystemTable, TableWithOptions):
+    """The pattern to test. Its options go into `[system.options]`."""
+
+    pattern: str
+    """The protocol to test: the name of a built-in pattern, or a Python file with your own."""
+    broken: str | None = None
+    """Runs a variant of the pattern with a deliberate bug, so that you can see a check find it. `""` selects the
+    correct pattern."""
+    roles: dict[str, list[str]] = {}
+    """The nodes on which each role of the pattern runs. Default: chosen by the pattern."""
+
+    @property
+    def subject(self) -> str:
+        return self.pattern
+
+    @property
+    def broken_variant(self) -> str:
+        return self.broken or ""
+
+    def shown_options(self) -> dict[str, Any]:
+        return self.written_options()
+
+    def placement(self, pattern: Pattern | None = None) -> Placement:
+        assert pattern is not None, "the caller has loaded the pattern that this table names"
+        nodes = self.node_names()
+        nodes_by_role = {role: tuple(hosts) for role, hosts in pattern.place(nodes, self.roles).items()}
+        return Placement(nodes_by_role, nodes_by_role[pattern.serving_role] if pattern.serving_role else tuple(nodes))
+
+
+class DiskTable(Table):
+    """The disks of the nodes."""
+
+    sync: Duration = 0.0
+    """How long each sync (fsync) takes. On real processes, this time is added to that of the real disk."""
+
+
+class CpuTable(Table):
+    """The processors of simulated nodes. Without this table, computing takes no time, so no rate is too high."""
+
+    message: Duration
+    """How long a node needs to receive a message, and again to send one. A node works on one message at a time."""
+    queue: int = Field(1000, ge=1, le=100_000)
+    """How many received messages a node can hold, including the one that it works on. Further messages are lost."""
+
+
+MAX_VERIFY_BOUND = 100
+
+
+class VerifyTable(Table):
+    """How many timers, crashes, duplicates and slow syncs `chaosctl verify` allows in one run, on all nodes together.
+
+    If the table names none of these four bounds, they grow until `--time` is over. If it names some, the others are 0,
+    and the verdict is `unknown` unless the search finishes them. Loss, delay and reordering of messages have no bound.
+    """
+
+    timers: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
+    """How many sleeps and timeouts may expire. A timer that leaves its node unchanged, as a resend may, is not
+    counted."""
+    crashes: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
+    """How often a node may crash, also in the middle of a sync. It restarts with what it had synced."""
+    duplicates: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
+    """How often a node may get a second copy of a message. A copy is not counted if the node only answers it again, or
+    has restarted since the first."""
+    slow_syncs: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
+    """How many syncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
+    operations: int | None = Field(None, ge=0)
+    """How many operations clients send, in any order. They come from the start of `workload.script`, or from the
+    workload if the file has no script. Default: the whole script. Without one, at most 3, or 2 if you set a bound."""
+    lost: list[str] = []
+    """Types of messages that never reach another node, such as heartbeats. This makes the search smaller."""
+    reductions: bool = True
+    """Whether the search takes shortcuts that cover many states at once. Turning them off is much slower, but gives a
+    number of states that you can compare with other model checkers."""
+
+
+class PatternExperiment(Experiment):
+    """A file with `system.pattern`."""
+
+    subject_name = "pattern"
+    noun = "a pattern"
+
+    system: PatternSystem
+    disk: DiskTable = DiskTable.model_construct()
+    """Speed of disks."""
+    cpu: CpuTable | None = None
+    """Speed of processors. Only a simulation can have this table."""
+    verify: VerifyTable | None = None
+    """The bounds of `chaosctl verify`. Other commands ignore them."""

@@ -1,0 +1,133 @@
+"""The tables and keys that only the file of an application has.
+
+Its clients send the user's own requests, from `operations` or from a scenario. chaosctl does not know what they mean,
+so it judges them by what they cause.
+"""
+
+from typing import ClassVar, Literal
+
+from pydantic import Field
+
+from chaosctl.experiment.model import Experiment, Table, WorkloadTable
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.values import Duration, TomlTable
+from chaosctl.services.experiment.model import ServiceExpect, ServiceExperiment, tables_at
+from chaosctl.support.errors import BadInput
+
+APPLICATION_WORKLOAD = "application"
+"""The workload that sends an application's own operations, or the requests of its scenario."""
+
+QUERY_SOURCES = ("sql", "redis", "queue", "get", "command")
+
+
+class QueryTable(Table):
+    """Reads from an application, with one of `sql`, `redis`, `queue`, `get` and `command`."""
+
+    sql: str | None = None
+    """A query with one column, for PostgreSQL or MariaDB."""
+    redis: list[str] | None = Field(None, min_length=1)
+    """A Redis command with its arguments."""
+    database: int = Field(0, ge=0)
+    """With `redis`: the number of the database, as at the end of `redis://host/1`."""
+    queue: str | None = None
+    """For pending work: a queue of RabbitMQ. Messages count until a consumer acknowledges them."""
+    get: str | None = None
+    """The path of a GET request to one of your programs. The response must be JSON, with all values on one page."""
+    answer: str = ""
+    """With `get`: the path of the values in the response, where `*` stands for each item. Default: the whole
+    response."""
+    command: list[str] | None = Field(None, min_length=1)
+    """A command that prints one value per line. It runs with the folder and environment of the program in `service`."""
+    service: str | None = None
+    """The service to ask. Default: the only one that can answer, or for a `command` the first program."""
+
+    def sources(self) -> dict[str, str | list[str]]:
+        """Return the keys of QUERY_SOURCES that the file sets, with their values. A valid query has exactly one."""
+        return {key: source for key in QUERY_SOURCES if (source := getattr(self, key)) is not None}
+
+
+class EffectQuery(QueryTable):
+    """An effect is a query that lists the ID of an operation each time that the effect has happened.
+
+    A query in `[expect.pending]` returns one number instead, and has no `times` and no `operation`.
+    """
+
+    times: Literal["exactly-once", "at-least-once"] = "exactly-once"
+    """How often the effect must happen for each operation. `at-least-once` allows duplicates."""
+    operation: str | None = None
+    """The operation that has this effect. Default: every operation."""
+
+
+class ApplicationLoad(WorkloadTable):
+    """What the clients of an application do."""
+
+    scenario: list[str] | None = Field(None, min_length=1)
+    """A command, such as a test, that sends HTTP requests to your application at `$BASE_URL` and exits with 0. It runs
+    many times, so it should name what it creates after `$CHAOSCTL_ID`. In its arguments, write these two as `{url}` and
+    `{id}`."""
+    folder: str | None = None
+    """The working directory of the scenario. Default: the folder of the experiment file."""
+
+    # For pydantic, a class variable in place of an inherited field is a constant, and no key. mypy does not know that.
+    pinned: ClassVar[bool] = True  # type: ignore[misc]  # Each request names its replica.
+    retries: ClassVar[int] = 0  # type: ignore[misc]  # These repeat reads, and chaosctl does not know which those are.
+    backoff: ClassVar[float] = 0.0  # type: ignore[misc]
+    regions: ClassVar[list[str]] = []  # type: ignore[misc]  # Each request is sent from beside the node that gets it.
+
+
+class ApplicationExpect(ServiceExpect):
+    """The expected result of an application."""
+
+    effects: dict[str, EffectQuery] = {}
+    """Queries that list what the operations of an application have caused. Each acknowledged operation must appear in
+    their results."""
+    outcomes: dict[str, list[str]] = {}
+    """The combinations of effects with which an operation may end in a run under load. Default: all effects
+    together."""
+    pending: dict[str, QueryTable] = {}
+    """Queries that count all unfinished work. Once they have stayed at 0 for the `settle` time, a missing effect counts
+    as lost."""
+    deadline: Duration | None = Field(None, gt=0)
+    """How long after the end of the workload a missing effect counts as lost, even if work is still pending."""
+    ignore: list[str] = []
+    """Tables, columns and stubs whose changes `explore` should not compare. `*` is a wildcard."""
+    accept: dict[str, str] = {}
+    """Findings that you accept and questions that you have answered, each with your reason. The report of `explore`
+    prints the line to copy."""
+
+
+class ApplicationExperiment(ServiceExperiment):
+    """A file with services, and with a scenario, effects, or operations that belong to no standard workload."""
+
+    subject_name = "application"
+    noun = "an application with a scenario or effects"
+
+    workload: ApplicationLoad = ApplicationLoad.model_construct()
+    expect: ApplicationExpect = ApplicationExpect.model_construct()
+
+    @property
+    def has_own_requests(self) -> bool:
+        return True
+
+    @property
+    def has_scenario(self) -> bool:
+        return bool(self.workload.scenario)
+
+    @property
+    def is_closed_loop(self) -> bool:
+        """False, because the warm-up chooses a rate if the file has none."""
+        return False
+
+    @classmethod
+    def tables_with_secrets(cls, data: TomlTable) -> dict[KeyPath, TomlTable]:
+        tables = super().tables_with_secrets(data) | tables_at(data, "expect", ("effects", "pending"))
+        if isinstance(workload := data.get("workload"), dict) and "scenario" in workload:
+            tables[("workload",)] = workload
+        return tables
+
+
+def require_application(experiment: Experiment, file: object) -> ApplicationExperiment:
+    """Return the same experiment. Raises BadInput, which names `file`, if it is no application."""
+    if not isinstance(experiment, ApplicationExperiment):
+        raise BadInput(f"{file}: trials need workload.scenario or [expect.effects]. Use `run`.")
+    return experiment
