@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.output import print_notice
-from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
+from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline

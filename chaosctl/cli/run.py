@@ -22,9 +22,9 @@ from chaosctl.cli.output import file_for_github, in_github, print_notice, report
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_comparison, print_run
 from chaosctl.cli.running import run_one, runs_on_cluster
-from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
+from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors

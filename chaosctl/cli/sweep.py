@@ -28,11 +28,11 @@ from chaosctl.cli.output import (
 )
 from chaosctl.cli.progress import searching
 from chaosctl.cli.report import print_comparison
-from chaosctl.experiment.folders import expand_folders
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.searches import sweep_text
+from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool

@@ -13,7 +13,7 @@ BACKENDS = {
 RESULT_KINDS = {"explore.json": "chaosctl.applications.reports.result:ExplorationResult"}
 """The `SearchResult` that reports show in place of a run, by the file that the search has left in the run's folder."""
 
-FOREIGN_FILES = dict.fromkeys((".yaml", ".yml"), "chaosctl.experiment.toml.compose_file:as_experiment")
+FOREIGN_FILES = dict.fromkeys((".yaml", ".yml"), "chaosctl.services.compose.compose_file:as_experiment")
 """Returns the TOML for which a file of another tool stands, such as a Compose file. The key is the file's suffix."""
 
 FIRST_TRIAL_FLOW = "chaosctl.applications.reports.first_trial:first_trial_flow"

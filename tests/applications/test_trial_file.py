@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.applications.experiment.trial_file import trial_file
 from chaosctl.experiment.load import load
-from chaosctl.experiment.trial_file import trial_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 

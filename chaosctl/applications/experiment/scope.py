@@ -1,12 +1,12 @@
 """The scope of a file of trials: what it inherits from its application, and what each trial needs."""
 
 from chaosctl.applications.experiment.model import TrialExperiment
+from chaosctl.applications.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.validation.faults import reject_beside_takeover
 from chaosctl.experiment.values import TomlTable
 from chaosctl.services.experiment.application_model import require_application

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.experiment.toml.compose_file import is_compose_file
+from chaosctl.services.compose.compose_file import is_compose_file
 from chaosctl.support.errors import BadInput, MissingRequirement
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")

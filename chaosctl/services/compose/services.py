@@ -18,10 +18,9 @@ from pathlib import Path
 
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.experiment.toml.compose_file import is_compose_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.toml.short_form import SINGLE_SERVICE_NAME, service_tables
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
+from chaosctl.services.compose.compose_file import is_compose_file
 from chaosctl.services.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
 from chaosctl.services.compose.image import image_of
 from chaosctl.services.compose.project import (
@@ -34,6 +33,7 @@ from chaosctl.services.compose.project import (
 from chaosctl.services.compose.remedies import Remedies, free_file_name, remedies_for
 from chaosctl.services.compose.servers import has_append_only_file, kind_of
 from chaosctl.services.experiment.model import generated_table
+from chaosctl.services.experiment.short_form import SINGLE_SERVICE_NAME, service_tables
 from chaosctl.services.experiment.validation.service_keys import is_reserved_name
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput

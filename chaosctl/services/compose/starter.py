@@ -6,8 +6,8 @@ Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytes
 
 from pathlib import Path
 
-from chaosctl.experiment.toml.compose_file import opening_lines
 from chaosctl.experiment.values import toml_key, toml_text
+from chaosctl.services.compose.compose_file import opening_lines
 from chaosctl.services.compose.entry import entry_choices, ranked_programs
 from chaosctl.services.compose.project import read_project, with_override_file
 from chaosctl.services.compose.remedies import free_file_name, remedies_for

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from chaosctl.experiment.toml.short_form import service_tables
 from chaosctl.experiment.values import TomlTable
 from chaosctl.services.compose.services import absolute_compose_files
+from chaosctl.services.experiment.short_form import service_tables
 from chaosctl.support.masking import expand
 from chaosctl.support.user_code import is_user_file
 

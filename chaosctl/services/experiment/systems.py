@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.toml.short_form import service_tables
 from chaosctl.experiment.values import TomlTable
+from chaosctl.services.experiment.short_form import service_tables
 from chaosctl.services.experiment.workloads import INTERFACES
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import System, load_system

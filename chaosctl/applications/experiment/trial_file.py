@@ -21,12 +21,12 @@ from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
-from chaosctl.experiment.toml.short_form import expand_short_form, write_short_form
 from chaosctl.experiment.values import TomlTable, toml_assignments
-from chaosctl.experiment.variables import fill_plain_variables
 from chaosctl.services.experiment.application_model import ApplicationExpect
 from chaosctl.services.experiment.model import ServiceExpect
 from chaosctl.services.experiment.paths import make_paths_absolute
+from chaosctl.services.experiment.short_form import expand_short_form, write_short_form
+from chaosctl.services.experiment.variables import fill_plain_variables
 from chaosctl.support.text import safe_name
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle", GENERATED)
