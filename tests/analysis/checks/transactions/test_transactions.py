@@ -153,6 +153,12 @@ def test_one_effect_per_participant(events, verdict):
     assert RecordingBuilder(events).check("single-effect").result == verdict
 
 
+def test_a_lost_disk_does_not_excuse_the_double_commit_of_another_node():
+    run = RecordingBuilder(f"{COMMITTED}; !n2 started lost_syncs=1; n3/1 committed gid=g")
+    check = run.check("single-effect")
+    assert (check.result, check.why) == ("fail", "n3 committed g twice.")
+
+
 def test_resent_commit_counts_once():
     run = RecordingBuilder(COMMITTED)
     assert run.resend_event(-1).check("single-effect").result == "pass"
