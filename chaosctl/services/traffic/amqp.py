@@ -6,22 +6,54 @@
                          deliver, with body   deliver shop/orders
     ack of tag 1                              ack shop/orders
 
+A connection is a sequence of frames, and each belongs to a *channel*. A method frame has a command, such as
+`Basic.Publish`, and its arguments. If the method carries content, a header frame and body frames follow:
+
+    method: publish to the exchange "shop" with the key "orders" | header: 300 bytes | body: 200 | body: 100
+
+The *route* of this message is "shop/orders". Frames of other channels may come between these four.
+
 To *settle* a message is to ack, nack or reject it. That names the message only by its *tag*, which counts from 1 in
 each channel of the connection. So the parser remembers unsettled messages. An ack then gets the label of its message,
-and the request IDs that were in its body. `amqp_wire.py` reads the bytes.
+and the request IDs that were in its body.
+
+pamqp knows the frames, the methods and their arguments: https://www.rabbitmq.com/amqp-0-9-1-reference. We avoid its
+`unmarshal`, which decodes more than a label needs, and fails on messages that RabbitMQ accepts, such as one with a
+routing key that is not UTF-8, or with deeply nested headers.
 """
 
 from __future__ import annotations
 
+import struct
 from dataclasses import dataclass, field
 from itertools import count, takewhile
+from typing import Any, NamedTuple, TypeAlias
 
-from chaosctl.services.traffic import amqp_wire as wire
-from chaosctl.services.traffic.amqp_wire import Delivery, Method, Settlement
-from chaosctl.services.traffic.labels import AnswerKind, LabelList, Meaning
+from pamqp import base, commands, constants, decode
+from pamqp.commands import Basic, Confirm, Tx
+from pamqp.frame import frame_parts
+from pamqp.header import ProtocolHeader
+
+from chaosctl.services.traffic.labels import AnswerKind, LabelList, Meaning, mask_name
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, ByteStream, Parsing, Unreadable, check_table_size
 
-SETTLEMENT_VERBS = {wire.ACK: "ack", wire.REJECT: "reject", wire.NACK: "nack"}
+Method: TypeAlias = type[base.Frame]
+"""One of pamqp's classes, such as `Basic.Publish`. Their base class stands for an unknown method."""
+
+PROTOCOL_HEADER = ProtocolHeader().marshal()
+"""What a client sends before its first frame."""
+
+FRAME_TYPES = (constants.FRAME_METHOD, constants.FRAME_HEADER, constants.FRAME_BODY, constants.FRAME_HEARTBEAT)
+METHODS_WITH_CONTENT = (Basic.Publish, Basic.Return, Basic.Deliver, Basic.GetOk)
+SETTLEMENT_VERBS: dict[Method, str] = {Basic.Ack: "ack", Basic.Reject: "reject", Basic.Nack: "nack"}
+
+METHOD_ID_BYTES = 4
+"""A method frame has its ID before its arguments."""
+
+METHODS_BY_ID = {index.to_bytes(METHOD_ID_BYTES): method for index, method in commands.INDEX_MAPPING.items()}
+
+BODY_SIZE_FIELD = slice(4, 12)
+"""Where a header frame says how many bytes the body frames have together."""
 
 OVERLAP_BYTES = 256
 """This much of a body frame is searched again with the next, for an ID that lies across both."""
@@ -37,8 +69,8 @@ class AmqpParser:
         self._delivered = UnsettledMessages()
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
-        header = yield from stream.read(len(wire.PROTOCOL_HEADER))
-        if header != wire.PROTOCOL_HEADER:
+        header = yield from stream.read(len(PROTOCOL_HEADER))
+        if header != PROTOCOL_HEADER:
             raise Unreadable("unknown protocol")
         stream.end_message()
         yield from self._read_messages(stream, from_client=True)
@@ -50,22 +82,23 @@ class AmqpParser:
         """Read the frames of one direction, and end a message whenever its last frame has come."""
         incomplete_by_channel: dict[int, Message] = {}
         while True:
-            frame = yield from wire.read_frame(stream)
+            frame = yield from _read_frame(stream)
 
             message = incomplete_by_channel.pop(frame.channel_id, None) or Message()
             awaits_header = False
-            if frame.type == wire.METHOD_FRAME:
-                method, arguments = wire.split_method(frame.payload)
+            if frame.type == constants.FRAME_METHOD:
+                method = METHODS_BY_ID.get(frame.payload[:METHOD_ID_BYTES], base.Frame)
+                arguments = frame.payload[METHOD_ID_BYTES:]
                 message = self._on_method(frame.channel_id, method, arguments, from_client=from_client)
-                awaits_header = method in wire.METHODS_WITH_CONTENT
-            elif frame.type == wire.HEADER_FRAME:
-                message.missing_body_bytes = wire.body_size(frame.payload)
+                awaits_header = method in METHODS_WITH_CONTENT
+            elif frame.type == constants.FRAME_HEADER:
+                message.missing_body_bytes = int.from_bytes(frame.payload[BODY_SIZE_FIELD])
             else:
                 message.missing_body_bytes -= frame.size
             message.ids |= stream.ids.find(message.overlap + frame.payload)
 
             if awaits_header or message.missing_body_bytes > 0:
-                message.overlap = frame.payload[-OVERLAP_BYTES:] if frame.type == wire.BODY_FRAME else b""
+                message.overlap = frame.payload[-OVERLAP_BYTES:] if frame.type == constants.FRAME_BODY else b""
                 incomplete_by_channel[frame.channel_id] = message
                 check_table_size(incomplete_by_channel, "channels")
             elif message.meaning.label or not incomplete_by_channel:
@@ -76,7 +109,7 @@ class AmqpParser:
 
     def _on_method(self, channel_id: int, method: Method, arguments: bytes, *, from_client: bool) -> Message:
         """Return the message that a method frame begins, and update the state of its channel."""
-        if method == wire.CHANNEL_CLOSE_OK:  # The next channel with this ID counts its tags from 1 again.
+        if method == commands.Channel.CloseOk:  # The next channel with this ID counts its tags from 1 again.
             self._channels.pop(channel_id, None)
             self._published.forget_channel(channel_id)
             self._delivered.forget_channel(channel_id)
@@ -92,19 +125,20 @@ class AmqpParser:
 
     def _on_client_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
         match method:
-            case wire.PUBLISH:
-                return self._on_publish(channel, wire.route_of_publish(arguments))
-            case wire.ACK | wire.NACK | wire.REJECT:
-                message = self._delivered.settle(channel.id, wire.parse_settlement(method, arguments))
+            case Basic.Publish:
+                return self._on_publish(channel, _route_of(method, arguments))
+            case Basic.Ack | Basic.Nack | Basic.Reject:
+                message = self._delivered.settle(channel.id, _settlement_of(method, arguments))
                 label = f"{SETTLEMENT_VERBS[method]} {message.route}".rstrip()
                 message.meaning = channel.add_write(label, message.meaning.exchange)
                 return message
-            case wire.GET:
-                channel.last_request = Meaning(f"get {wire.queue_of_get(arguments)}", next(self._numbers))
+            case Basic.Get:
+                queue = _decode_arguments(method, arguments, up_to="queue")["queue"]
+                channel.last_request = Meaning(f"get {mask_name(queue)}", next(self._numbers))
                 return Message(channel.last_request)
-            case wire.TX_SELECT | wire.TX_COMMIT | wire.TX_ROLLBACK:
+            case Tx.Select | Tx.Commit | Tx.Rollback:
                 return self._on_transaction_boundary(channel, method)
-            case wire.CONFIRM_SELECT if channel.next_publish_tag is None:
+            case Confirm.Select if channel.next_publish_tag is None:
                 channel.next_publish_tag = 1
         return Message()
 
@@ -120,8 +154,8 @@ class AmqpParser:
         """End the current transaction, if there is one. In AMQP, the next one begins at once."""
         message = Message()
         writes = channel.transaction_writes
-        if method != wire.TX_SELECT and writes is not None:
-            is_commit = method == wire.TX_COMMIT
+        if method != Tx.Select and writes is not None:
+            is_commit = method == Tx.Commit
             label = writes.label_for("commit" if is_commit else "rollback")
             message.meaning = Meaning(label, channel.transaction_number, commits=is_commit and bool(writes.labels))
             channel.last_request = message.meaning
@@ -135,27 +169,27 @@ class AmqpParser:
     def _on_server_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
         message = Message()
         match method:
-            case wire.DELIVER:
-                message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
+            case Basic.Deliver:
+                message = self._on_delivery(channel, method, arguments)
                 message.meaning = Meaning(f"deliver {message.route}", next(self._numbers))
-            case wire.GET_OK:
-                message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
+            case Basic.GetOk:
+                message = self._on_delivery(channel, method, arguments)
                 message.meaning = channel.last_request.answer()
-            case wire.GET_EMPTY:
+            case Basic.GetEmpty:
                 message.meaning = channel.last_request.answer(AnswerKind.EMPTY)
-            case wire.TX_COMMIT_OK | wire.TX_ROLLBACK_OK:
+            case Tx.CommitOk | Tx.RollbackOk:
                 message.meaning = channel.last_request.answer()
-            case wire.ACK | wire.NACK:
-                message = self._published.settle(channel.id, wire.parse_settlement(method, arguments))
-                message.meaning = message.meaning.answer(AnswerKind.OK if method == wire.ACK else AnswerKind.ERROR)
-            case wire.RETURN:
-                message.meaning = Meaning(f"return {wire.route_of_return(arguments)}", next(self._numbers))
+            case Basic.Ack | Basic.Nack:
+                message = self._published.settle(channel.id, _settlement_of(method, arguments))
+                message.meaning = message.meaning.answer(AnswerKind.OK if method == Basic.Ack else AnswerKind.ERROR)
+            case Basic.Return:
+                message.meaning = Meaning(f"return {_route_of(method, arguments)}", next(self._numbers))
         return message
 
-    def _on_delivery(self, channel: Channel, delivery: Delivery) -> Message:
+    def _on_delivery(self, channel: Channel, method: Method, arguments: bytes) -> Message:
         """Return a new message, and remember it until the consumer settles it."""
-        message = Message(route=delivery.route)
-        self._delivered.add(channel.id, delivery.tag, message)
+        message = Message(route=_route_of(method, arguments))
+        self._delivered.add(channel.id, _tag_of(method, arguments), message)
         return message
 
 
@@ -193,6 +227,18 @@ class Channel:
             return Meaning(label, number, commits=True)
         self.transaction_writes.add(label)
         return Meaning(label, self.transaction_number)
+
+
+class Settlement(NamedTuple):
+    """An ack, nack or reject of the message with this `tag`, or with `is_multiple` of all messages up to it."""
+
+    tag: int
+    is_multiple: bool
+
+    @property
+    def covers_all(self) -> bool:
+        """Whether it stands for all outstanding messages."""
+        return self.is_multiple and self.tag == 0
 
 
 class UnsettledMessages:
@@ -236,3 +282,69 @@ class UnsettledMessages:
 
     def forget_channel(self, channel_id: int) -> None:
         self._count -= len(self._by_channel.pop(channel_id, {}))
+
+
+# Frames and the arguments of methods.
+
+
+class AmqpFrame(NamedTuple):
+    """One frame. `payload` has only the start of a large one, and `size` counts all of it."""
+
+    type: int
+    channel_id: int
+    size: int
+    payload: bytes
+
+
+def _read_frame(stream: ByteStream) -> Parsing[AmqpFrame]:
+    """Read one frame. Raises ValueError if the bytes are none."""
+    frame_type, channel_id, size = frame_parts((yield from stream.read(constants.FRAME_HEADER_SIZE)))
+    if frame_type not in FRAME_TYPES or size is None:
+        raise ValueError("no kind of frame")
+    payload = yield from stream.read(size)
+    last_byte = yield from stream.read(1)
+    if last_byte != constants.FRAME_END_CHAR:
+        raise ValueError("no end of frame")
+    return AmqpFrame(frame_type, channel_id, size, payload)
+
+
+def _route_of(method: Method, arguments: bytes) -> str:
+    """Return the masked "exchange/key" of a method with content. The default exchange has no name."""
+    values = _decode_arguments(method, arguments, up_to="routing_key")
+    exchange, key = values["exchange"], values["routing_key"]
+    if key.startswith(b"amq."):  # The broker made up this name, in base64.
+        key = b"amq.*"
+    return "/".join(mask_name(name) for name in (exchange, key) if name)
+
+
+def _tag_of(method: Method, arguments: bytes) -> int:
+    tag: int = _decode_arguments(method, arguments, up_to="delivery_tag")["delivery_tag"]
+    return tag % 2**64  # A tag has no sign, but pamqp reads one.
+
+
+def _settlement_of(method: Method, arguments: bytes) -> Settlement:
+    is_multiple = method != Basic.Reject and _decode_arguments(method, arguments, up_to="multiple")["multiple"]
+    return Settlement(_tag_of(method, arguments), is_multiple)
+
+
+def _decode_arguments(method: Method, arguments: bytes, *, up_to: str) -> dict[str, Any]:
+    """Return the first arguments of a method, by pamqp's names. Raises ValueError or IndexError if one is missing.
+
+    Strings stay bytes, because they need not be UTF-8.
+    """
+    values: dict[str, Any] = {}
+    for name in method.attributes():
+        amqp_type = method.amqp_type(name)
+        if amqp_type == "shortstr":
+            size = 1 + arguments[0]
+            values[name] = arguments[1:size]
+        else:
+            try:
+                size, values[name] = decode.by_type(arguments, amqp_type)
+            except struct.error as error:  # pamqp 3 lets this escape, where pamqp 4 raises ValueError.
+                raise ValueError(f"no {name}") from error
+        if name == up_to:
+            break
+        # pamqp gives a flag no size, because flags in a row share a byte. We never read past more than one.
+        arguments = arguments[size or 1 :]
+    return values

@@ -355,15 +355,46 @@ def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None
     middle = len(REQUEST_ID) // 2
     data = (
         wire.AMQP_HEADER
-        + wire.amqp_publish_to_jobs(channel=1, body_bytes=len(REQUEST_ID))
+        + wire.amqp_publish(channel=1, body_bytes=len(REQUEST_ID))
         + wire.amqp_body(channel=1, text=REQUEST_ID[:middle])
-        + wire.amqp_publish_to_jobs(channel=2, body_bytes=0)
+        + wire.amqp_publish(channel=2, body_bytes=0)
         + wire.amqp_body(channel=1, text=REQUEST_ID[middle:])
     )
 
     frames = decode("rabbitmq", [client_sends(data)])
 
     assert marked_labels(frames) == ["publish jobs!", "publish jobs!#"]
+
+
+def nested_amqp_headers(depth: int) -> bytes:
+    """Return the properties of a message whose headers are {"k": {"k": ...}}."""
+    table = bytes(4)
+    for _ in range(depth):
+        entry = b"\x01kF" + table
+        table = len(entry).to_bytes(4) + entry
+    return b"\x20\0" + table
+
+
+@pytest.mark.parametrize(
+    ("data", "labels"),
+    [
+        pytest.param(wire.amqp_publish(1, 0, key=b"jobs.\xff"), ["publish jobs.*!"], id="a key that is not UTF-8"),
+        pytest.param(wire.amqp_publish(1, 0, properties=nested_amqp_headers(2000)), ["publish jobs!"], id="deep table"),
+        pytest.param(
+            wire.amqp_method(b"\x03\xe7\0\x07what") + wire.amqp_publish(1, 0), ["publish jobs!"], id="unknown"
+        ),
+    ],
+)
+def test_amqp_that_pamqp_cannot_unmarshal_keeps_its_labels(data: bytes, labels: list[str]) -> None:
+    assert marked_labels(decode("rabbitmq", [client_sends(wire.AMQP_HEADER + data)])) == labels
+
+
+def test_an_amqp_method_that_lacks_an_argument_is_malformed() -> None:
+    ack = b"\0\x3c\0\x50" + (1).to_bytes(8) + b"\0"
+    for length in range(4, len(ack)):
+        decoder = Decoder()
+        decoder.feed(wire.AMQP_HEADER + wire.amqp_method(ack[:length]), from_client=True)
+        assert decoder.unreadable == "a malformed message"
 
 
 def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:

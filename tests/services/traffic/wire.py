@@ -69,10 +69,14 @@ def mariadb_packet(payload: bytes, sequence: int = 0) -> bytes:
     return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
 
 
-def amqp_publish_to_jobs(channel: int, body_bytes: int) -> bytes:
+def amqp_method(payload: bytes, channel: int = 1) -> bytes:
+    return _amqp_frame(AMQP_METHOD_FRAME, channel, payload)
+
+
+def amqp_publish(channel: int, body_bytes: int, key: bytes = b"jobs", properties: bytes = b"\0\0") -> bytes:
     """Return the method frame and the header frame of a basic.publish. The body follows in `amqp_body` frames."""
-    method = _amqp_frame(AMQP_METHOD_FRAME, channel, b"\0\x3c\0\x28\0\0\0\x04jobs\0")
-    content_header = _amqp_frame(AMQP_HEADER_FRAME, channel, b"\0\x3c\0\0" + body_bytes.to_bytes(8))
+    method = amqp_method(b"\0\x3c\0\x28\0\0\0" + bytes([len(key)]) + key + b"\0", channel)
+    content_header = _amqp_frame(AMQP_HEADER_FRAME, channel, b"\0\x3c\0\0" + body_bytes.to_bytes(8) + properties)
     return method + content_header
 
 
