@@ -19,7 +19,6 @@ SCRIPTS = (
     "http_load",
     "linearizability",
     "long_histories",
-    "message_cost",
     "simulator",
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
