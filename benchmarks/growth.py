@@ -42,7 +42,7 @@ faults = [{{ kind = "crash", target = "n1", at = "{crash_s:g}s", duration = "{cr
 LENGTH_RATIO = 8
 CPU_RATIO_GOAL = 9
 FOLDER_GOAL_MB_PER_S = 19 / 80
-"""A fifth of the 95 MB that a run of 80 s took with an uncompressed message log."""
+"""A limit on the size of a run folder, which only a compressed message log can meet."""
 HOUR_GOAL_MB = 1000
 
 MAX_CPUS = 4

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 ROUNDS = {Size.TINY: 1, Size.NORMAL: 7, Size.LONG: 21}
 ROUND_TRIPS = {Size.TINY: 20, Size.NORMAL: 1500, Size.LONG: 5000}
 GOAL = 3.7
-"""Half of what the proxy took when all bytes passed its queue of segments: 7.4 times, measured with this script."""
+"""A limit on the CPU of the proxy, as a multiple of that of the plain relay."""
 
 IDS = [str(uuid4()) for _ in range(MAX_FOLLOWED_IDS)]
 COLUMNS = [f"column_{letter}" for letter in "abcdefghijklmnop"]
