@@ -50,6 +50,7 @@ The files
     rules/                what is wrong
         invariants.py     all that must hold, each with its sentence for the report
         anomalies.py      what a violated invariant returns
+        deviations.py     the columns and counts that differ, each with too little, too much or something else
         endings.py        the correct ways to end, and the closest of them
         tolerances.py     the differences that are harmless, and those that only the user can judge
         bookkeeping.py    the one question about columns such as a retry counter, and the line for an audit table

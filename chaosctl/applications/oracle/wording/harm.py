@@ -7,6 +7,7 @@ This module only chooses that sentence. That the data is wrong was decided in `r
 from enum import StrEnum
 
 from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.deviations import Deviation
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.invariants import (
     NO_REFERENCE,
@@ -17,7 +18,6 @@ from chaosctl.applications.oracle.rules.invariants import (
     UNFINISHED,
 )
 from chaosctl.applications.oracle.rules.partial_work import endings_around, is_left_by_failure
-from chaosctl.applications.oracle.wording.differences import Difference
 from chaosctl.applications.reference.projections import Step
 
 
@@ -31,7 +31,7 @@ class Harm(StrEnum):
     OVERCOMPENSATED = "More was undone than had been done"
 
 
-def harm_of(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm | None:
+def harm_of(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Harm | None:
     """Return the harm, or None if the anomaly is not about wrong data of the request itself."""
     if anomaly.type not in (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE, NO_REFERENCE, SAME_VALUE):
         return None
@@ -46,11 +46,11 @@ def harm_of(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnal
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
         is_of_failed_attempt = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(analysis))
         return Harm.NOT_ATOMIC if is_of_failed_attempt else Harm.WRONG
-    trends = {difference.trend for difference in differences}
+    trends = {deviation.trend for deviation in deviations}
     is_left_by_loser = anomaly.ending is Ending.ONE_FAILS and "more" in trends and "less" not in trends
     if is_left_by_loser or (anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)):
         return Harm.NOT_ATOMIC
-    return _harm_to_acknowledged_work(anomaly, differences, analysis)
+    return _harm_to_acknowledged_work(anomaly, deviations, analysis)
 
 
 def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
@@ -66,10 +66,10 @@ def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
     return columns
 
 
-def _harm_to_acknowledged_work(anomaly: Anomaly, differences: list[Difference], analysis: TrialAnalysis) -> Harm:
-    """Return LOST if the differences show too little work, DOUBLED if they show too much, and otherwise WRONG."""
+def _harm_to_acknowledged_work(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Harm:
+    """Return LOST if the deviations show too little work, DOUBLED if they show too much, and otherwise WRONG."""
     fencing_tokens = {f"{table}.{path}" for table, path in analysis.warm_up.tokens}
-    trends = {difference.trend for difference in differences if difference.name not in fencing_tokens}
+    trends = {deviation.trend for deviation in deviations if deviation.column not in fencing_tokens}
     if "more" not in trends:
         is_lost = "less" in trends or any(analysis.unfinished_paths(row) for row in anomaly.rows.surplus)
         return Harm.LOST if is_lost else Harm.WRONG

@@ -15,12 +15,12 @@ import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
+from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
 from chaosctl.applications.oracle.wording.differences import (
     Difference,
     cell_text,
-    difference_at,
     differences_of,
     names_text,
 )
@@ -66,7 +66,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def symptom_of(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
     trial = analysis.trial
-    differences = _differences(anomaly, analysis)
+    deviations = _deviations(anomaly, analysis)
+    differences = _differences(anomaly, deviations, analysis)
     subjects = list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes))
     facts = _facts(anomaly, differences, subjects, trial)
 
@@ -77,7 +78,7 @@ def symptom_of(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
         title = _title_of_partial_work(between, analysis)
         details = _first_differences(between, analysis)
     else:
-        harm, where = harm_of(anomaly, differences, analysis), _wrong_tables_text(differences)
+        harm, where = harm_of(anomaly, deviations, analysis), _wrong_tables_text(differences)
         kind = _refined_kind(anomaly.type.kind, harm, analysis)
         title = anomaly.type.title.format_map(facts) + _missing_work_text(anomaly, analysis)
         details = _details(anomaly, analysis)
@@ -193,7 +194,7 @@ def _missing_work_text(anomaly: Anomaly, analysis: TrialAnalysis) -> str:
     if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
         return ""
     for diff in (each for each in analysis.diffs if each.ending is Ending.NO_FAULT):
-        for difference in differences_of(diff.wrong, diff.expected, analysis):
+        for difference in _differences_from(diff, analysis):
             if difference.trend == "less":
                 return f" Nor is it done: {difference.sentence.format(diff.ending)}"
     return ""
@@ -216,7 +217,7 @@ def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
 
 def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
     """Return a text that names each wrong table, or its first wrong column."""
-    differences = differences_of(diff.wrong, diff.expected, analysis)
+    differences = _differences_from(diff, analysis)
     # A value that is merely different may be that of the retry, such as the next number of an invoice.
     relevant = [each for each in differences if each.trend != "other"] or differences
     name_by_table: dict[str, str] = {}
@@ -229,10 +230,15 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
 # What follows the title.
 
 
-def _differences(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Difference]:
+def _deviations(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Deviation]:
     if anomaly.type is invariants.SAME_VALUE:
-        return [difference_at(str(anomaly.facts["path"]), anomaly.rows, analysis.comparison)]
-    differences = differences_of(anomaly.rows, anomaly.expected, analysis)
+        return [wrong_values_at(str(anomaly.facts["path"]), anomaly.rows, analysis.comparison)]
+    return deviations_of(anomaly.rows, anomaly.expected, analysis)
+
+
+def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> list[Difference]:
+    """Return the lines of the table, in the order that suits the title."""
+    differences = differences_of(deviations, analysis.comparison)
     if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
         differences.sort(key=lambda difference: difference.table == anomaly.facts["table"])
     elif anomaly.type is invariants.NOT_UNDONE:
@@ -261,6 +267,10 @@ def _first_differences(diffs: Iterable[EndingDiff], analysis: TrialAnalysis) -> 
     sentences = []
     for diff in diffs:
         ending = Ending.ONCE if diff.ending is Ending.NO_FAULT else diff.ending
-        if differences := differences_of(diff.wrong, diff.expected, analysis):
+        if differences := _differences_from(diff, analysis):
             sentences.append(differences[0].sentence.format(ending))
     return sentences
+
+
+def _differences_from(diff: EndingDiff, analysis: TrialAnalysis) -> list[Difference]:
+    return differences_of(deviations_of(diff.wrong, diff.expected, analysis), analysis.comparison)
