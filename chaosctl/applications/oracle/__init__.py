@@ -33,7 +33,7 @@ up". Each sentence stands right above the invariant that decides it.
 A title that only states a difference, as the one above does, or what "the failed attempt left", comes from
 `changes_match_an_ending`. Its parts lead further:
 
-    "Acknowledged work is doubled"    why this harm and no other: `harm_of` in `wording/harm.py`
+    "Acknowledged work is doubled"    why this harm and no other: `harm_of` in `rules/harm.py`
     "Without a fault", "Sent once"    the `Ending` that was closest: `TrialAnalysis.diffs` in `rules/endings.py`
     "the failed attempt left"         why it counts as half done: `endings_around` in `rules/partial_work.py`
     "it gave up"                      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`

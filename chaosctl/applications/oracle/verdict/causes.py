@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
-from chaosctl.applications.oracle.wording.harm import Harm
+from chaosctl.applications.oracle.rules.harm import Harm
 from chaosctl.applications.oracle.wording.remedies import remedy_for
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of

@@ -4,7 +4,7 @@ A question to the user gets none either, because it may be no bug.
 """
 
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
-from chaosctl.applications.oracle.wording.harm import Harm
+from chaosctl.applications.oracle.rules.harm import Harm
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among

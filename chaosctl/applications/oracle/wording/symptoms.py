@@ -17,6 +17,7 @@ from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
+from chaosctl.applications.oracle.rules.harm import Harm, harm_of, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
 from chaosctl.applications.oracle.wording.differences import (
     Difference,
@@ -24,7 +25,6 @@ from chaosctl.applications.oracle.wording.differences import (
     differences_of,
     names_text,
 )
-from chaosctl.applications.oracle.wording.harm import Harm, harm_of, reversed_columns
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
