@@ -16,7 +16,8 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
    `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*. Had the request
    created that row itself, `rules/bookkeeping.py` would ask whether the column only counts attempts.
 3. `rules/invariants.py` checks each invariant. `changes_match_an_ending` returns the *anomaly* `TOO_MUCH`.
-4. `wording/symptoms.py` puts the anomaly into words, which makes it a *symptom*:
+4. `rules/diagnosis.py` decides that its kind is "doubled", and that it is proven, because no work is missing.
+   `wording/symptoms.py` puts that into words, which makes it a *symptom*:
 
        Acknowledged work is doubled. POST /votes/*, answered with 201: totals.votes rose by 2.
        Without a fault, it rises by 1.
@@ -50,6 +51,8 @@ The files
     rules/                what is wrong
         invariants.py     all that must hold, each with its sentence for the report
         anomalies.py      what a violated invariant returns
+        diagnosis.py      the kind of an anomaly, and whether it is proven, in doubt or a question
+        harm.py           what wrong data means for the client
         deviations.py     the columns and counts that differ, each with too little, too much or something else
         endings.py        the correct ways to end, and the closest of them
         tolerances.py     the differences that are harmless, and those that only the user can judge
@@ -60,7 +63,7 @@ The files
         partial_work.py   what a failed attempt has left, before and after the client's retry
         traits.py         which row a change has hit, the order in arrays, and times within texts
     wording/              how a report says it
-        symptoms.py       the title and the details, with harm.py, differences.py, holds.py and takeovers.py
+        symptoms.py       the title and the details, with differences.py, holds.py and takeovers.py
         places.py         where to look: statements, commits and stack traces
         remedies.py       the usual fix
     verdict/              what all trials add up to

@@ -12,6 +12,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.oracle.rules.anomalies import Anomaly
 from chaosctl.applications.oracle.rules.bookkeeping import find_extra_tables, find_other_values
+from chaosctl.applications.oracle.rules.diagnosis import diagnose
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES, find_anomalies, tests_data
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
@@ -81,11 +82,11 @@ def find_symptoms(trial: Trial, reference: ReferenceBehavior) -> tuple[TrialAnal
     """
     analysis, symptoms = TrialAnalysis(trial, reference), []
     if tests_data(trial) and not trial.in_doubt and (other_values := find_other_values(analysis)):
-        question = symptom_of(Anomaly(OTHER_VALUES, rows=other_values.rows), analysis)
+        question = symptom_of(diagnose(Anomaly(OTHER_VALUES, rows=other_values.rows), analysis), analysis)
         symptoms.append(replace(question, columns=other_values.columns))
         analysis = other_values.rest
     for anomaly in find_anomalies(analysis):
-        symptom = symptom_of(anomaly, analysis)
+        symptom = symptom_of(diagnose(anomaly, analysis), analysis)
         if not _follows_from_being_stuck(symptom, analysis.trial):
             symptoms.append(symptom)
     return analysis, sorted(symptoms, key=lambda symptom: (bool(symptom.doubt), symptom.is_question))

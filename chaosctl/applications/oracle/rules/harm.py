@@ -1,6 +1,6 @@
-"""What does wrong data mean for the client? The answer is the first sentence of a finding's title.
+"""What does wrong data mean for the client? The answer refines the kind of a symptom, and begins a finding's title.
 
-This module only chooses that sentence. That the data is wrong was decided in `rules/invariants.py`, by
+This module only chooses the harm. That the data is wrong was decided in `invariants.py`, by
 `changes_match_an_ending`, or by `generated_values_unique` if the title says "both got the same value".
 """
 

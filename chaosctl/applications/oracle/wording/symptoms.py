@@ -1,8 +1,8 @@
-"""How does a report describe an anomaly, and how certain is it? A `Symptom` is an anomaly put into words.
+"""How does a report describe an anomaly? A `Symptom` is its diagnosis (`rules/diagnosis.py`), put into words.
 
 Most titles have three parts:
 
-    Acknowledged work is doubled.                               `harm.py`
+    Acknowledged work is doubled.                               `rules/harm.py`
     POST /votes/*, answered with 201:                           `_how_sent`
     totals.votes rose by 2. Without a fault, it rises by 1.     `differences.py`
 
@@ -15,10 +15,11 @@ import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
-from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
+from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of
+from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
-from chaosctl.applications.oracle.rules.harm import Harm, harm_of, reversed_columns
-from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
+from chaosctl.applications.oracle.rules.harm import Harm, reversed_columns
+from chaosctl.applications.oracle.rules.partial_work import Between
 from chaosctl.applications.oracle.wording.differences import (
     Difference,
     cell_text,
@@ -28,7 +29,6 @@ from chaosctl.applications.oracle.wording.differences import (
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
-from chaosctl.applications.reference.comparison import tables_of
 
 DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
 
@@ -64,86 +64,40 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.is_question and bool(self.columns or self.extra_tables)
 
 
-def symptom_of(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
-    trial = analysis.trial
-    deviations = _deviations(anomaly, analysis)
-    differences = _differences(anomaly, deviations, analysis)
-    subjects = list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes))
-    facts = _facts(anomaly, differences, subjects, trial)
+def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
+    anomaly, trial = diagnosis.anomaly, analysis.trial
+    differences = _differences(anomaly, diagnosis.deviations, analysis)
+    facts = _facts(anomaly, differences, diagnosis.subjects, trial)
 
-    harm: Harm | None
-    if between := _as_partial_work(anomaly, analysis):
-        harm, where = Harm.NOT_ATOMIC, ""
-        kind = _refined_kind("lost", harm, analysis)
-        title = _title_of_partial_work(between, analysis)
+    if between := diagnosis.partial_work:
+        title, where = _title_of_partial_work(between, analysis), ""
         details = _first_differences(between, analysis)
     else:
-        harm, where = harm_of(anomaly, deviations, analysis), _wrong_tables_text(differences)
-        kind = _refined_kind(anomaly.type.kind, harm, analysis)
         title = anomaly.type.title.format_map(facts) + _missing_work_text(anomaly, analysis)
+        where = _wrong_tables_text(differences)
         details = _details(anomaly, analysis)
     if differences or trial.race:
         details += how_held(trial)
     details += absence_details(trial, is_repeated=anomaly.type is invariants.TOO_MUCH)
 
-    # Evidence that is not conclusive comes before a question, and only what is proven names its harm.
-    doubt = anomaly.doubt or _doubt_about_data(anomaly, differences, trial)
-    question = "" if doubt else anomaly.type.question.format_map(facts)
-    is_proven = not (doubt or question)
-    if is_proven and harm:
-        title = f"{harm}{where}. {title}"
-    if is_proven and _may_be_late(anomaly) and _has_background_work(analysis):
+    # Only what is proven names its harm.
+    if diagnosis.is_proven and diagnosis.harm:
+        title = f"{diagnosis.harm}{where}. {title}"
+    if diagnosis.is_proven and diagnosis.may_need_longer_deadline:
         details.append(DEADLINE_ADVICE)
     return Symptom(
-        kind=kind,
+        kind=diagnosis.kind,
         title=title,
-        harm=harm,
+        harm=diagnosis.harm,
         details=details,
-        subjects=subjects,
+        subjects=diagnosis.subjects,
         differences=differences,
         compared_with=anomaly.ending.value,
         leftovers=str(facts.get("leftovers", "")),
-        may_be_late=_may_be_late(anomaly),
-        doubt=doubt or question,
-        is_question=bool(question),
+        may_be_late=diagnosis.may_be_late,
+        doubt=anomaly.type.question.format_map(facts) if diagnosis.is_question else diagnosis.doubt,
+        is_question=diagnosis.is_question,
     )
-
-
-def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis) -> SymptomKind:
-    """Return the kind as a cause names it, which also depends on how the requests were sent and answered."""
-    if kind in ("lost", "doubled") and analysis.trial.race:
-        return "race"
-    if kind == "lost" and harm is Harm.NOT_ATOMIC and any(analysis.has_failed):
-        return "half done"
-    if harm is Harm.DOUBLED:
-        return "doubled"
-    return kind
-
-
-# How certain it is.
-
-
-def _may_be_late(anomaly: Anomaly) -> bool:
-    if anomaly.type.kind in ("differs", "varies more"):
-        return bool(anomaly.rows.missing)
-    return anomaly.type.kind in ("lost", "not undone", "unfinished")
-
-
-def _has_background_work(analysis: TrialAnalysis) -> bool:
-    may_poller_repair = bool(analysis.warm_up.polls) and not analysis.trial.race
-    return analysis.request.is_async or may_poller_repair
-
-
-def _doubt_about_data(anomaly: Anomaly, differences: list[Difference], trial: Trial) -> str:
-    """Return why the data that was read may not be final, or "" if it is."""
-    if anomaly.type is invariants.WORK_STUCK:  # The restart is the proof, and the rows only illustrate it.
-        return ""
-    reason = trial.observation.read_error
-    if not reason and _may_be_late(anomaly):
-        reason = trial.waiting.pending
-    if reason and differences:
-        return f"It may be late: {reason}. {invariants.LATE_ADVICE}"
-    return ""
 
 
 # The title.
@@ -200,12 +154,6 @@ def _missing_work_text(anomaly: Anomaly, analysis: TrialAnalysis) -> str:
     return ""
 
 
-def _as_partial_work(anomaly: Anomaly, analysis: TrialAnalysis) -> Between | None:
-    if anomaly.type in (invariants.TOO_MUCH, invariants.TOO_LITTLE):
-        return endings_around(analysis)
-    return None
-
-
 def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
     """Return the title for a trial that violates `changes_match_an_ending`, and has two `endings_around` it."""
     sent = _how_sent(analysis.trial)
@@ -228,12 +176,6 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
 
 
 # What follows the title.
-
-
-def _deviations(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Deviation]:
-    if anomaly.type is invariants.SAME_VALUE:
-        return [wrong_values_at(str(anomaly.facts["path"]), anomaly.rows, analysis.comparison)]
-    return deviations_of(anomaly.rows, anomaly.expected, analysis)
 
 
 def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> list[Difference]:

@@ -1,0 +1,118 @@
+"""What kind of symptom is an anomaly, and is it proven? The verdict on a trial follows from these two answers.
+
+    proven          The trial fails.
+    in doubt        The evidence is not conclusive, for example because work may still come. The verdict is "unknown".
+    a question      The evidence is conclusive, but only the user knows whether the application is meant to do this.
+
+`wording/symptoms.py` puts the diagnosis into words, and changes nothing about it.
+"""
+
+from typing import NamedTuple
+
+from chaosctl.applications.oracle.rules import invariants
+from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
+from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
+from chaosctl.applications.oracle.rules.endings import TrialAnalysis
+from chaosctl.applications.oracle.rules.harm import Harm, harm_of
+from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.reference.comparison import tables_of
+
+
+class Diagnosis(NamedTuple):
+    """All that is decided about one anomaly."""
+
+    anomaly: Anomaly
+    kind: SymptomKind
+    harm: Harm | None
+    """None if this is not about the request's own data."""
+    subjects: list[str]
+    """The tables, stubs and effects that are wrong."""
+    deviations: list[Deviation]
+    partial_work: Between | None
+    """The two endings between which the changes lie, if a failed attempt has done a part of its work."""
+    may_be_late: bool
+    """Whether work is missing that could still come."""
+    may_need_longer_deadline: bool
+    """Whether something runs in the background that could have done that work after the wait."""
+    doubt: str
+    """Why the evidence is not conclusive, or "" if it is."""
+
+    @property
+    def is_question(self) -> bool:
+        """Whether the user must decide. Nobody is asked about evidence that is in doubt."""
+        return bool(self.anomaly.type.question) and not self.doubt
+
+    @property
+    def is_proven(self) -> bool:
+        return not (self.doubt or self.is_question)
+
+
+def diagnose(anomaly: Anomaly, analysis: TrialAnalysis) -> Diagnosis:
+    deviations = _deviations(anomaly, analysis)
+    partial_work = _as_partial_work(anomaly, analysis)
+    harm = Harm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
+    may_be_late = _may_be_late(anomaly)
+    return Diagnosis(
+        anomaly=anomaly,
+        kind=_refined_kind("lost" if partial_work else anomaly.type.kind, harm, analysis),
+        harm=harm,
+        subjects=list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes)),
+        deviations=deviations,
+        partial_work=partial_work,
+        may_be_late=may_be_late,
+        may_need_longer_deadline=may_be_late and _has_background_work(analysis),
+        doubt=anomaly.doubt or _doubt_about_data(anomaly, deviations, analysis.trial),
+    )
+
+
+# Its kind.
+
+
+def _deviations(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Deviation]:
+    if anomaly.type is invariants.SAME_VALUE:
+        return [wrong_values_at(str(anomaly.facts["path"]), anomaly.rows, analysis.comparison)]
+    return deviations_of(anomaly.rows, anomaly.expected, analysis)
+
+
+def _as_partial_work(anomaly: Anomaly, analysis: TrialAnalysis) -> Between | None:
+    if anomaly.type in (invariants.TOO_MUCH, invariants.TOO_LITTLE):
+        return endings_around(analysis)
+    return None
+
+
+def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis) -> SymptomKind:
+    """Return the kind as a cause names it, which also depends on how the requests were sent and answered."""
+    if kind in ("lost", "doubled") and analysis.trial.race:
+        return "race"
+    if kind == "lost" and harm is Harm.NOT_ATOMIC and any(analysis.has_failed):
+        return "half done"
+    if harm is Harm.DOUBLED:
+        return "doubled"
+    return kind
+
+
+# How certain it is.
+
+
+def _may_be_late(anomaly: Anomaly) -> bool:
+    if anomaly.type.kind in ("differs", "varies more"):
+        return bool(anomaly.rows.missing)
+    return anomaly.type.kind in ("lost", "not undone", "unfinished")
+
+
+def _has_background_work(analysis: TrialAnalysis) -> bool:
+    may_poller_repair = bool(analysis.warm_up.polls) and not analysis.trial.race
+    return analysis.request.is_async or may_poller_repair
+
+
+def _doubt_about_data(anomaly: Anomaly, deviations: list[Deviation], trial: Trial) -> str:
+    """Return why the data that was read may not be final, or "" if it is."""
+    if anomaly.type is invariants.WORK_STUCK:  # The restart is the proof, and the rows only illustrate it.
+        return ""
+    reason = trial.observation.read_error
+    if not reason and _may_be_late(anomaly):
+        reason = trial.waiting.pending
+    if reason and deviations:
+        return f"It may be late: {reason}. {invariants.LATE_ADVICE}"
+    return ""
