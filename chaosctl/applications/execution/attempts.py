@@ -62,7 +62,7 @@ class Attempts:
     async def retry_after_error(self, trial: Trial) -> FirstAttempt:
         """Send the request again if the fault has broken it, and return what its first attempt had left."""
         harness = self._harness
-        is_single_request = not (trial.race or trial.is_failover or trial.fault.get("burst"))
+        is_single_request = not (trial.race or trial.is_failover or trial.fault.is_burst)
         if not is_single_request or trial.not_injected_reason or trial.hold.hung_s:
             return FirstAttempt()
         self.may_retry = harness.reference.has_failed(self.steps[0].name, harness.answer_of(self.replies[0]))

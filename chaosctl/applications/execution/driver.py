@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
+from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
@@ -21,27 +22,33 @@ from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.trial import TrialRunner, may_be_healthy
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
+from chaosctl.applications.experiment.fault_keys import from_fault
+from chaosctl.applications.experiment.trials import (
+    TrialTable,
+)
 from chaosctl.applications.oracle.next_step import Done, next_step
+from chaosctl.applications.records.encoding import to_plain
 from chaosctl.applications.records.trials import (
     ResetTried,
     Trial,
     TrialEnded,
+    TrialEvent,
     WarmedUp,
     WarmUp,
 )
 from chaosctl.applications.reference.behavior import ReferenceBehavior
-from chaosctl.experiment.model import FaultTable
-from chaosctl.faults.link_faults import Reset
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.messages import RUNNER
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.application import Application
 
 
 class QueuedTrial(NamedTuple):
-    """A fault, and the causes for which other trials have waited in vain. The runner adds to them."""
+    """A trial, and the causes for which other trials have waited in vain. The runner adds to them."""
 
-    fault: FaultTable
+    name: str
+    fault: TrialTable
     known_causes: set[str]
 
 
@@ -87,7 +94,7 @@ class Trials:
                     why = "the application did not recover from an earlier fault"
                     self.application.journal.event(NotTried, fault=name, why=why)
                 else:
-                    await self._repeat(fault.model_copy(update={"name": name}), set())
+                    await self._repeat(name, from_fault(fault), set())
 
     async def _warm_up(self, harness: Harness) -> None:
         """Get to know the application, and build the parts that run its trials."""
@@ -125,39 +132,39 @@ class Trials:
         while not self._health.is_broken and (queued := await queue.take()):
             trial = await self._repeat(*queued)
             queue.done(queued, trial, self._reference, is_broken=self._health.is_broken)
-            if queued.fault.count and self._looks_wrong(trial):  # Only the repetition of a suspect has a count.
+            if queued.fault.count > 1 and self._looks_wrong(trial):  # Only the repetition of a suspect has a count.
                 confirmed.append(trial)
         for trial in confirmed:
             await self._reset_for_stacks(trial)
 
-    async def _repeat(self, fault: FaultTable, known_causes: set[str]) -> Trial:
+    async def _repeat(self, name: str, fault: TrialTable, known_causes: set[str]) -> Trial:
         """Run a trial up to `count` times, until it goes wrong, and return its last record."""
-        once = fault.model_copy(update={"count": None})
-        trial = await self._run_and_record(once, known_causes)
-        for _ in range(1, fault.count or 1):
+        planned = Trial(name=name, fault=fault.model_copy(update={"name": None, "count": 1}))
+        trial = await self._run_and_record(planned, known_causes)
+        for _ in range(1, fault.count):
             is_impossible = trial.not_injected_reason and not trial.is_follow_up
             if is_impossible or self._looks_wrong(trial):
                 break
-            trial = await self._run_and_record(once, known_causes)
+            trial = await self._run_and_record(planned, known_causes)
         return trial
 
-    async def _run_and_record(self, fault: FaultTable, known_causes: set[str]) -> Trial:
+    async def _run_and_record(self, planned: Trial, known_causes: set[str]) -> Trial:
         """Record a trial, and its follow-up if it needs one. Return the last of them."""
-        trial = await self._runner.run(fault, known_causes)
+        trial = await self._runner.run(planned, known_causes)
         if _may_be_injected_next_time(trial):
-            trial = await self._runner.run(fault, known_causes)
+            trial = await self._runner.run(planned, known_causes)
         if self._needs_follow_up(trial) and not self._health.last_fault:  # A restart has ended any second leader.
-            trial = await self._runner.run(fault, known_causes)
+            trial = await self._runner.run(planned, known_causes)
         self._record(trial)
 
         if self._needs_follow_up(trial):
             self._health.last_fault = None  # So that no restart comes between the two.
-            trial = await self._runner.run(fault, known_causes, after=trial.injection.absence)
+            trial = await self._runner.run(planned, known_causes, after=trial.injection.absence)
             self._record(trial)
         return trial
 
     def _record(self, trial: Trial) -> None:
-        self.application.journal.event(TrialEnded, trial=trial)
+        self._log(TrialEnded, trial)
         self._reference.trials.append(trial)
 
     def _looks_wrong(self, trial: Trial) -> bool:
@@ -170,12 +177,18 @@ class Trials:
 
     async def _reset_for_stacks(self, confirmed: Trial) -> None:
         """Get a stack trace for a confirmed trial, unless it has one, or the reset for that has run as a trial."""
-        table = confirmed.reset_for_stacks
-        if table is None or self._health.is_broken or any(each.fault == table for each in self._reference.trials):
+        reset = confirmed.reset_for_stacks
+        if reset is None or self._health.is_broken or any(each.fault == reset for each in self._reference.trials):
             return
         self._say("resetting a connection, to get a stack trace")
-        reset = Reset.model_validate(table | {"name": f"stack trace for {confirmed.name}"})
-        self.application.journal.event(ResetTried, trial=await self._runner.reset_for_stacks(reset))
+        planned = Trial(name=f"stack trace for {confirmed.name}", fault=reset)
+        self._log(ResetTried, await self._runner.reset_for_stacks(planned))
+
+    def _log(self, event: type[TrialEvent], trial: Trial) -> None:
+        journal, fields = self.application.journal, {"trial": to_plain(trial)}
+        journal.record(
+            EventRow(time=journal.now_ns(), node=RUNNER, role=RUNNER, event=event.event_name(), fields=fields)
+        )
 
     def _say(self, activity: str) -> None:
         if self.queue:

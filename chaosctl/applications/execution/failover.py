@@ -5,7 +5,7 @@
 
 That is the stale leader of M. Kleppmann, "How to do distributed locking" (2016). The hold alone would not do, because
 another thread may go on renewing the lease. A standby fails before the request, and comes back during the hold.
-With `race`, the new leader also does the work of a second request, which the stale write may then overwrite.
+With `against`, the new leader also does the work of a second request, which the stale write may then overwrite.
 
 Two leaders do harm only if both read a job before one has finished it. So the driver then sends a *follow-up*: one more
 request, whose write is held for a round of polls.
@@ -17,12 +17,17 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.replicas import Replicas
+from chaosctl.applications.experiment.trials import (
+    FailoverTrial,
+    held_message,
+)
 from chaosctl.applications.records.trials import (
     Absence,
     Trial,
 )
-from chaosctl.experiment.model import FaultTable, When
-from chaosctl.faults.link_faults import Delay, Reset
+from chaosctl.experiment.model import When
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import Reset
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
@@ -34,9 +39,9 @@ MIN_ROUND_NS = NS_PER_S
 
 @dataclass
 class Failover:
-    """The fault of a trial with `until = "takeover"`. A wait in vain is added to `known_causes`, and not repeated."""
+    """Carries out a `FailoverTrial`. A wait in vain is added to `known_causes`, and not repeated."""
 
-    fault: FaultTable
+    fault: FailoverTrial
     trial: Trial
     replicas: Replicas
     schedule: Schedule
@@ -48,7 +53,7 @@ class Failover:
         self._harness = self.replicas.harness
         self._client = self._harness.client
         self._clock = self._client.clock
-        self._service = str(self.fault.target)
+        self._service = self.fault.target
         self._nodes = self._client.system.replicas()[self._service]
         self._failure: PlannedFault | None = None
         self._hits_active = self.trial.hits_active_replica
@@ -59,10 +64,10 @@ class Failover:
         if self.fault.standby and not self.trial.is_follow_up:
             await self._fail_standby((await self.replicas.active_first(self._service))[-1])
         # A crash loses its message. One that is held would keep the connection open, and with it an advisory lock.
-        if self._hits_active and self.fault.kind == "crash":
-            self._failure = self.schedule.add(self.fault)
+        if self.trial.active_failure == "crash":
+            self._failure = self._add(self.fault.injected())
             return self._failure
-        return self.schedule.add(Delay(name=self.fault.name, when=self.fault.when, until="timeout"))
+        return self._add(held_message(self.fault.when))
 
     def entry_for(self, program: str) -> int:
         """Return the number of a replica that can take the request. The scheduler may run inside the API."""
@@ -73,7 +78,7 @@ class Failover:
         if self._hits_active:
             self._fail(held.source if held.source in self._nodes else held.dest)
             await self._wait_for_takeover(held)
-        elif self.fault.kind != "reset":  # A program that starts may claim the lease, or all unfinished jobs.
+        elif self.fault.by != "isolation":  # A program that starts may claim the lease, or all unfinished jobs.
             self.end()
             await self._wait_for_message()
         await self._let_work_end()
@@ -107,7 +112,7 @@ class Failover:
         await self._client.wait_for_quiet(quiet_ns)
 
     async def _fail_standby(self, node: str) -> None:
-        if self.fault.kind != "reset":
+        if self.fault.by != "isolation":
             self._fail(node)
         elif await self._leads_after_one_error(node):
             self.absence = Absence(node=node)
@@ -121,7 +126,7 @@ class Failover:
         if polls := self.replicas.polls_of_standby(self._service):
             poll = max(polls)  # Any would do, but a repetition must choose the same.
             when = When.model_validate({"from": node, "to": poll.dest, "message": poll.label})
-            reset = self.schedule.add(Reset(name=self.fault.name, when=when))
+            reset = self._add(Reset(when=when))
             await self._let_work_end()
             self.schedule.withdraw(reset)
             await self._let_work_end()
@@ -136,9 +141,12 @@ class Failover:
         self._failed_ns = self._back_ns = self._clock.now_ns()
         self.absence = Absence(node=node)
         keys: dict[str, object] = {"when": None, "target": node}
-        if self.fault.kind == "reset":  # Without its other servers, a false leader could do no harm.
+        if self.fault.by == "isolation":  # Without its other servers, a false leader could do no harm.
             keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
-        self._failure = self._failure or self.schedule.add(self.fault.model_copy(update=keys))
+        self._failure = self._failure or self._add(self.fault.injected().model_copy(update=keys))
+
+    def _add(self, fault: Fault) -> PlannedFault:
+        return self.schedule.add(fault.model_copy(update={"name": self.trial.name}))
 
     async def _wait_for_takeover(self, held: LabelledMessage) -> None:
         """Wait until another replica does the request's work, or polls as only the active one does."""
@@ -155,7 +163,7 @@ class Failover:
                         return each.time_ns
             return None
 
-        cause = f"no takeover after a {self.fault.kind} of {self._service}"
+        cause = f"no takeover after the {self.fault.by} of {self._service}"
         is_expected = warm_up.services[self._service].may_have_leader and cause not in self.known_causes
         timeout_ns = application.timeout_ns if is_expected else application.settle_ns
         await self._clock.wait_while(lambda: first_sign_ns() is None, timeout_ns=timeout_ns)

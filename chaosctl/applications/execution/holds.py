@@ -189,7 +189,9 @@ class Hold:
 
     def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
         """Return the usual messages of the held write's transaction and of the later ones, but for the release."""
-        held = *self._client.kind_of(self.messages()[0]), self._trial.fault["when"].get("nth", 1)
+        trigger = self._trial.fault.trigger
+        assert trigger, "a held message has fired the trigger"
+        held = *self._client.kind_of(self.messages()[0]), trigger.nth
         rest = list(
             dropwhile(lambda each: (each.source, each.dest, each.label, each.nth) != held, self._request.messages)
         )

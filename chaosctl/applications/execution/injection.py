@@ -15,12 +15,15 @@ from chaosctl.applications.execution.attempts import Attempts
 from chaosctl.applications.execution.failover import Failover
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.holds import Hold
+from chaosctl.applications.experiment.trials import (
+    DelayTrial,
+)
 from chaosctl.applications.records.trials import (
     MAX_TRIAL_MESSAGES,
     Injection,
     Trial,
 )
-from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.requests.relay import Reply
@@ -55,7 +58,7 @@ class Injector:
         self._client = harness.client
         self._clock = harness.client.clock
 
-    async def run(self, fault: FaultTable, failover: Failover | None, known_causes: set[str]) -> Injection:
+    async def run(self, fault: Fault, failover: Failover | None, known_causes: set[str]) -> Injection:
         """Send the requests, and return when the fault is over."""
         trial = self._trial
         await self._attempts.begin()
@@ -106,7 +109,7 @@ class Injector:
                 await self._client.send(request)
         await self._clock.wait_while(self._schedule.is_busy)
         await self._client.wait_for_restarts()
-        if "amount" in self._trial.fault:  # The silence during a delay does not mean that the work is over.
+        if isinstance(self._trial.fault, DelayTrial):  # The silence during a delay does not mean that the work is over.
             await self._clock.sleep(self._steps[0].quiet_ns)
 
     async def _send_into_hold(self, request: Request, known_causes: set[str]) -> None:

@@ -24,6 +24,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.applications.execution.attempts import Attempts
 from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
+from chaosctl.applications.experiment.trials import (
+    FailoverTrial,
+)
 from chaosctl.applications.oracle.next_step import Wait, next_step
 from chaosctl.applications.records.trials import (
     Observation,
@@ -65,7 +68,7 @@ class LateWork:
     async def run(self, recovery: Recovery) -> tuple[Observation, Waiting]:
         """Return the last reading, and how the wait has ended. `recovery` restarts programs that seem stuck."""
         trial = self.trial
-        if trial.not_injected_reason or trial.fault.get("burst") or trial.hold.hung_s:  # No late work could matter.
+        if trial.not_injected_reason or trial.fault.is_burst or trial.hold.hung_s:  # No late work could matter.
             await self.harness.client.wait_for_quiet(self.attempts.steps[0].quiet_ns)
             return await self.attempts.read(), Waiting()
 
@@ -165,9 +168,10 @@ class LateWork:
     def _leases_of_dead_leader(self) -> list[str]:
         """Return the leases of a crashed leader without a successor. After its restart, it waits for them too."""
         absence, fault = self.trial.injection.absence, self.trial.fault
-        if not absence or absence.takeover_s is not None or fault["kind"] != "crash" or fault.get("standby"):
+        has_leader_crashed = isinstance(fault, FailoverTrial) and fault.is_crash and not fault.standby
+        if not (has_leader_crashed and absence) or absence.takeover_s is not None:
             return []
-        program = self.harness.reference.warm_up.services[fault["target"]]
+        program = self.harness.reference.warm_up.services[fault.failed_service]
         return program.leases if program.has_standby else []
 
     def _unreadable_services(self) -> list[str]:

@@ -21,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
+from pydantic import ConfigDict
 
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.applications.execution.background import Background
@@ -33,6 +34,11 @@ from chaosctl.applications.execution.harness import (
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
+from chaosctl.applications.experiment.trials import (
+    CrashTrial,
+    Race,
+    TrialTable,
+)
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
 from chaosctl.applications.records.trials import (
     Injection,
@@ -42,7 +48,6 @@ from chaosctl.applications.records.trials import (
     WarmedUp,
 )
 from chaosctl.applications.reference.comparison import by_kind, tables_of
-from chaosctl.experiment.model import FaultTable, Race
 from chaosctl.experiment.values import Range
 from chaosctl.faults.schedule import Schedule
 
@@ -79,9 +84,7 @@ class MoreReferences:
         programs = self.replicas.first_active.keys() & {each.source for each in step.background_work}
         return any((program, step) not in self._taken_over for program in programs)
 
-    async def after(
-        self, trial: Trial, fault: FaultTable, steps: Sequence[Step], advice: SampleAgain | Done
-    ) -> ReferenceRun | None:
+    async def after(self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done) -> ReferenceRun | None:
         """Test each harmless reason while the oracle's `advice` is to sample again. Return the trial's `later_run`."""
         reference = self.harness.reference
         is_compared = not (trial.not_injected_reason or trial.outage or trial.in_doubt)
@@ -95,6 +98,7 @@ class MoreReferences:
             return None
 
         later_run = await self._repeat_requests(trial, steps, advice)
+        fault = trial.fault
         if self._is_first_crash(fault) and _has_other_rows(next_step(replace(trial, later_run=later_run), reference)):
             await self._observe_restart(fault)
         return later_run
@@ -109,19 +113,20 @@ class MoreReferences:
             await self.background.test_ticks(ticks)
             self.harness.application.journal.event(WarmedUp, warm_up=self.harness.reference.warm_up)
 
-    def _is_first_crash(self, fault: FaultTable) -> bool:
+    def _is_first_crash(self, fault: TrialTable) -> bool:
         """Return whether a fault crashes a program whose restart has not been observed yet."""
-        reference, target = self.harness.reference, str(fault.target)
+        reference, target = self.harness.reference, fault.failed_service
         is_program = reference.warm_up.role_of(target) in ("api", "worker")
-        return fault.kind == "crash" and is_program and target not in reference.restarts
+        return fault.is_crash and is_program and target not in reference.restarts
 
-    async def _observe_restart(self, crash: FaultTable) -> None:
+    async def _observe_restart(self, crash: TrialTable) -> None:
         """Learn what a program writes whenever it starts."""
-        harness, client, program = self.harness, self.harness.client, str(crash.target)
+        harness, client, program = self.harness, self.harness.client, crash.failed_service
         await client.wait_for_quiet()
         await harness.watcher.begin(set())
-        keys = {"when": None, "name": f"crash of {program}, idle", "restart_after": crash.length() or Range(0, 0)}
-        self.schedule.add(await self.replicas.aimed_at_one(crash.model_copy(update=keys)))
+        length = crash.restart_after if isinstance(crash, CrashTrial) else Range(0, 0)
+        idle = await self.replicas.aimed_at_one(CrashTrial(request=crash.request, target=program, restart_after=length))
+        self.schedule.add(idle.model_copy(update={"name": f"crash of {program}, idle"}))
         await client.clock.wait_while(self.schedule.is_busy)
         await client.wait_for_restarts()
         await client.clock.sleep(harness.work_pause_ns)
@@ -169,8 +174,8 @@ class MoreReferences:
     def _has_shown_health(self, trial: Trial) -> bool:
         """Return whether the fault was a restart or a failover of a program, or a retry has done the work after it."""
         reference = self.harness.reference
-        is_restart = reference.warm_up.role_of(str(trial.fault.get("target"))) in ("api", "worker")
-        is_retried = len(trial.answers) > 1 and not trial.fault.get("burst")
+        is_restart = reference.warm_up.role_of(trial.fault.failed_service) in ("api", "worker")
+        is_retried = len(trial.answers) > 1 and not trial.fault.is_burst
         return is_restart or (is_retried and not reference.has_failed(trial.requests[0], trial.answers[-1]))
 
     async def _add_usual_runs(self, order: Order, wanted: int) -> bool:
@@ -198,7 +203,7 @@ class MoreReferences:
         """Return whether the oracle would be done with a trial that has nothing but this run after it."""
         reference = self.harness.reference
         injection = Injection(reference_run_count=len(reference.runs))
-        trial = Trial(name="", requests=run.requests, race=run.race, injection=injection, later_run=run)
+        trial = Trial(name="", fault=_NoFault(request=run.requests[0], run=run), injection=injection, later_run=run)
         return isinstance(next_step(trial, reference), Done)
 
     async def _begin_series(self, order: Order) -> None:
@@ -280,6 +285,28 @@ class MoreReferences:
         expected = Counter(MessageKind(each.source, each.dest, each.label) for each in writes)
         sent = Counter(map(self.harness.client.kind_of, observation.messages))
         return all(sent[kind] == count for kind, count in expected.items())
+
+
+class _NoFault(TrialTable):
+    """Makes a trial of a reference run's requests, so that the oracle can compare that run with the others."""
+
+    model_config = ConfigDict(arbitrary_types_allowed=True)
+    may_break_something = False
+
+    kind: str = "none"
+    run: ReferenceRun
+
+    @property
+    def race(self) -> Race | None:
+        return self.run.race
+
+    @property
+    def requests(self) -> list[str]:
+        return self.run.requests
+
+    @property
+    def is_crash(self) -> bool:
+        return False
 
 
 def _has_other_rows(advice: SampleAgain | Done) -> bool:

@@ -129,7 +129,7 @@ def _ends_cleanly(trial: Trial, reference: ReferenceBehavior) -> bool:
     """Return whether a trial leaves neither unfinished work nor many dead connections, which could outlast a probe."""
     if trial.race or trial.is_failover or trial.not_injected_reason or _crashes_server(trial, reference):
         return False
-    return not (trial.fault.get("burst") or trial.hold.hung_s or trial.waiting.pending)
+    return not (trial.fault.is_burst or trial.hold.hung_s or trial.waiting.pending)
 
 
 def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
@@ -144,12 +144,11 @@ def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong
 
 
 def _services_hit(trial: Trial) -> set[str]:
-    tables = trial.fault, trial.fault.get("when", {})
-    return {str(table[key]) for table in tables for key in ("target", "from", "to") if key in table}
+    return {trial.fault.failed_service, *trial.fault.link} - {""}
 
 
 def _crashes_server(trial: Trial, reference: ReferenceBehavior) -> bool:
-    return reference.warm_up.role_of(str(trial.fault.get("target"))) == "server"
+    return reference.warm_up.role_of(trial.fault.failed_service) == "server"
 
 
 def _has_work_of(step: Step, service: str) -> bool:

@@ -10,9 +10,15 @@ from dataclasses import dataclass
 
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import Harness
+from chaosctl.applications.experiment.trials import (
+    CrashTrial,
+    HalfOpenTrial,
+    LinkResetTrial,
+    TrialTable,
+)
 from chaosctl.applications.records.trials import ReferenceRun, Trial, WarmedUp
 from chaosctl.applications.reference.behavior import is_among
-from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.traffic.labels import asked_label
 
@@ -114,21 +120,22 @@ class Replicas:
         active = pollers() if self.active_polls[name] else set(nodes) - pollers()
         return sorted(nodes, key=lambda node: node not in active)
 
-    async def aimed_at_one(self, fault: FaultTable) -> FaultTable:
-        """Return a fault that hits only the active replica. With `when`, its message chooses one."""
-        if fault.when:
-            return fault
-        for key in ("target", "source"):
-            if (name := str(getattr(fault, key, ""))) in self._programs:
-                return fault.model_copy(update={key: (await self.active_first(name))[0]})
-        return fault
+    async def aimed_at_one(self, fault: TrialTable) -> Fault:
+        """Return the fault to inject, which hits only the active replica. With `when`, its message chooses one."""
+        injected = fault.injected()
+        match fault:
+            case CrashTrial(when=None, target=program) if program in self._programs:
+                return injected.model_copy(update={"target": (await self.active_first(program))[0]})
+            case LinkResetTrial(source=program) if program in self._programs:
+                return injected.model_copy(update={"source": (await self.active_first(program))[0]})
+        return injected
 
     # Silent replicas.
 
     async def work_after(self, trial: Trial, fault_end_ns: int) -> bool:
         """Return whether each replica that met the fault has shown since then that it works."""
         client = self.harness.client
-        if trial.fault["kind"] == "half-open" or trial.hold.hung_s:
+        if isinstance(trial.fault, HalfOpenTrial) or trial.hold.hung_s:
             return False  # Even in a single program, one thread of several may wait for ever.
         nodes = [node for nodes in self._programs.values() for node in nodes if self._may_be_hit(node, trial)]
 
@@ -142,14 +149,14 @@ class Replicas:
     def _may_be_hit(self, node: str, trial: Trial) -> bool:
         client, fault = self.harness.client, trial.fault
         service = client.service_of(node)
-        if trial.injection.absence and fault["kind"] == "reset":
+        if trial.injection.absence and fault.is_reset:
             return node == trial.injection.absence.node
-        if target := fault.get("target"):  # Its own replicas are new, or were not hit.
+        if target := fault.failed_service:  # Its own replicas are new, or were not hit.
             return (service, target) in client.links
         if not trial.has_broken_something:  # A look at the polls is cheap anyway.
             return self._polls_for_jobs(service, self.polls.get(node, set()))
         hit = (message for message in client.messages_since(0) if message.faults)
-        return "when" not in fault or any(node in (message.source, message.dest) for message in hit)
+        return fault.trigger is None or any(node in (message.source, message.dest) for message in hit)
 
     def _has_worked(self, node: str, since_ns: int) -> bool:
         """Return whether a node has sent all its polls. If it gets its jobs in another way, it must have done one."""

@@ -47,7 +47,7 @@ class ScenarioCheck:
         return result
 
     def _has_expected_answers(self, trial: Trial, steps: Sequence[Step]) -> bool:
-        is_sent_once = len(trial.answers) == len(steps) and not trial.fault.get("burst")
+        is_sent_once = len(trial.answers) == len(steps) and not trial.fault.is_burst
         if trial.not_injected_reason or not is_sent_once or not self._passes.get((*steps, trial.race), True):
             return False
         if any(answer.is_error for answer in trial.answers):

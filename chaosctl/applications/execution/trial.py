@@ -29,6 +29,10 @@ from chaosctl.applications.execution.recovery import STUCK, RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
+from chaosctl.applications.experiment.trials import (
+    CrashTrial,
+    FailoverTrial,
+)
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
 from chaosctl.applications.records.trials import (
     Absence,
@@ -37,10 +41,7 @@ from chaosctl.applications.records.trials import (
     ScenarioResult,
     Trial,
 )
-from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.faults.link_faults import Delay, Reset
-from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.experiment.default_plan import OUTAGE_S
 from chaosctl.services.requests.logs import LOG_DELAY_S
@@ -60,8 +61,8 @@ class TrialRunner:
     references: MoreReferences
     is_search: bool
 
-    async def run(self, fault: FaultTable, known_causes: set[str], after: Absence | None = None) -> Trial:
-        """Run a trial once, or its follow-up `after` a replica was away.
+    async def run(self, planned: Trial, known_causes: set[str], after: Absence | None = None) -> Trial:
+        """Run a trial that has no phase yet, or its follow-up `after` a replica was away.
 
         `known_causes` are what earlier trials have waited for in vain. This trial adds its own.
         """
@@ -70,11 +71,11 @@ class TrialRunner:
         harness.client.forget_messages()
         self._earlier_ids = set(harness.client.ids)
 
-        planned = self._planned_trial(fault, is_follow_up=after is not None)
+        planned = replace(planned, is_follow_up=after is not None)
         try:
             steps = self._steps_of(planned)
-            await self._prepare(fault, steps, planned)
-            return await self._run_phases(planned, fault, steps, known_causes, after)
+            await self._prepare(steps, planned)
+            return await self._run_phases(planned, steps, known_causes, after)
         except _Impossible as error:
             reason, recovery = str(error), RecoveryResult()
         except Diverged as error:  # The scenario did not get to its request, so an earlier trial may have done harm.
@@ -83,7 +84,7 @@ class TrialRunner:
         return replace(planned, injection=Injection(not_injected_reason=reason, absence=after), recovery=recovery)
 
     async def _run_phases(
-        self, planned: Trial, fault: FaultTable, steps: list[Step], known_causes: set[str], after: Absence | None
+        self, planned: Trial, steps: list[Step], known_causes: set[str], after: Absence | None
     ) -> Trial:
         """Raises Diverged if the scenario does not get as far as its request."""
         harness, clock = self.harness, self.harness.client.clock
@@ -91,7 +92,7 @@ class TrialRunner:
             with harness.watcher.stages.watching(self._servers_to_read_at_commits(planned)):
                 since_ns = clock.now_ns()
                 attempts = Attempts(harness, iterations)
-                observed = await self._observe(planned, fault, attempts, known_causes, after)
+                observed = await self._observe(planned, attempts, known_causes, after)
                 advice = next_step(observed, harness.reference)
                 if observed.waiting.pending or isinstance(advice, SampleAgain):
                     await harness.backlog.reset()  # The next trial must not wait for what this one has left.
@@ -109,18 +110,18 @@ class TrialRunner:
 
         scenario = await self.scenario.confirm(scenario, observed, steps, held_ns)
         recovered = replace(observed, scenario=scenario, recovery=recovery)
-        return replace(recovered, later_run=await self.references.after(recovered, fault, steps, advice))
+        return replace(recovered, later_run=await self.references.after(recovered, steps, advice))
 
     async def _observe(
-        self, planned: Trial, fault: FaultTable, attempts: Attempts, known_causes: set[str], after: Absence | None
+        self, planned: Trial, attempts: Attempts, known_causes: set[str], after: Absence | None
     ) -> Trial:
         """Return the trial with the phases from its fault to its last reading."""
         harness = self.harness
         failover = None
-        if planned.is_failover:
-            failover = Failover(fault, planned, self.replicas, self.schedule, known_causes, after)
+        if isinstance(planned.fault, FailoverTrial):
+            failover = Failover(planned.fault, planned, self.replicas, self.schedule, known_causes, after)
         with self.stacks.watching(planned) as marks:
-            sent = await self._send(planned, await self.replicas.aimed_at_one(fault), attempts, failover, known_causes)
+            sent = await self._send(planned, attempts, failover, known_causes)
             if not sent.not_injected_reason:
                 self.health.last_fault = sent, harness.client.clock.now_ns()
             knows_one_leader = self.references.knows_one_leader(attempts.steps[0])
@@ -129,21 +130,22 @@ class TrialRunner:
         return replace(sent, observation=observation, waiting=waiting, stacks=self.stacks.logged(marks))
 
     async def _send(
-        self, planned: Trial, fault: FaultTable, attempts: Attempts, failover: Failover | None, known_causes: set[str]
+        self, planned: Trial, attempts: Attempts, failover: Failover | None, known_causes: set[str]
     ) -> Trial:
+        fault = (await self.replicas.aimed_at_one(planned.fault)).model_copy(update={"name": planned.name})
         injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover, known_causes)
         injected = replace(planned, injection=injection)
         return replace(injected, first_attempt=await attempts.retry_after_error(injected))
 
-    async def reset_for_stacks(self, reset: Reset) -> Trial:
+    async def reset_for_stacks(self, planned: Trial) -> Trial:
         """Make a program log where it sends a message. Nothing waits for late work, so no judged trial may follow."""
         harness = self.harness
-        trial = planned = self._planned_trial(reset, is_follow_up=False)
+        trial = planned
         with suppress(Diverged, _Impossible):
             async with harness.iterations_at(self._steps_of(planned), None) as iterations:
                 attempts = Attempts(harness, iterations)
                 with self.stacks.watching(planned) as marks:
-                    sent = await self._send(planned, reset, attempts, None, set())
+                    sent = await self._send(planned, attempts, None, set())
                     await harness.client.clock.sleep(to_ns(LOG_DELAY_S))
                 trial = replace(sent, observation=await attempts.read(), stacks=self.stacks.logged(marks))
         await harness.branches.clean_up(None)
@@ -152,40 +154,14 @@ class TrialRunner:
 
     # Before the fault.
 
-    def _planned_trial(self, fault: FaultTable, *, is_follow_up: bool) -> Trial:
-        """Return the trial that a fault describes, with no phase yet."""
-        table = fault.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"}, warnings=False)
-        race = fault.race if isinstance(fault, Delay | Pause) else None
-        requests = [table.get("request", "")]
-        if race == "together" and "with" not in table:
-            requests.append(self._sent_together_with(requests[0]))
-        elif race:
-            requests.append(table.get("with", requests[0]))
-        return Trial(
-            name=fault.name or fault.kind,
-            fault=table | {"kind": fault.kind},
-            requests=requests,
-            race=race,
-            is_follow_up=is_follow_up,
-        )
-
-    def _sent_together_with(self, request: str) -> str:
-        """Return a request that the scenario sends at the same time as this one, or else this one itself."""
-        groups = {step.name: step.group for step in self.harness.steps()}
-        partners = [name for name, group in groups.items() if name != request and group == groups.get(request)]
-        return partners[0] if partners else request
-
     def _steps_of(self, trial: Trial) -> list[Step]:
         """Return the one or two steps of a trial. Raises _Impossible."""
         steps = {step.name: step for step in self.harness.steps()}
         if unknown := [name for name in trial.requests if name not in steps]:
             raise _Impossible(unknown_name_text("request", unknown[0], tuple(steps)).removesuffix("."))
-        first = trial.requests[0]
-        if trial.race == "together" and "with" not in trial.fault and trial.requests[1] == first:
-            raise _Impossible(f"the scenario sends no request together with {first}. Name one in `with`")
         return [steps[name] for name in trial.requests]
 
-    async def _prepare(self, fault: FaultTable, steps: list[Step], trial: Trial) -> None:
+    async def _prepare(self, steps: list[Step], trial: Trial) -> None:
         """Make the reference runs with which the trial will be compared. Raises Diverged and _Impossible."""
         for (first, second), race in serial_orders(steps, trial.race):
             await self.harness.require([first, second], race)
@@ -194,15 +170,14 @@ class TrialRunner:
                 if answer.status != second.status and (answer.is_refusal or answer.is_error):
                     raise _Impossible(f"sent ahead of its time, {second.name} gets {answer.status}")
         # Some clients give up only at their first reconnection, as in celery#8030. So an outage meets new programs.
-        length = fault.length()
-        if fault.kind == "crash" and length and length.high >= OUTAGE_S and self.is_search:
+        if isinstance(trial.fault, CrashTrial) and trial.fault.restart_after.high >= OUTAGE_S and self.is_search:
             await self.health.renew_programs()
 
     def _servers_to_read_at_commits(self, trial: Trial) -> list[str]:
         """Return the servers that show the steps of an abort. None in a race, whose order a pause would change."""
         request = self.harness.reference.warm_up.request(trial.requests[0])
         transactions = {message.exchange for message in request.messages if message.commits}
-        if trial.race or trial.fault.get("burst") or len(transactions) < 2:
+        if trial.race or trial.fault.is_burst or len(transactions) < 2:
             return []
         queries = self.harness.application.queries
         redises = queries.services_that_answer("redis")
@@ -220,7 +195,7 @@ class TrialRunner:
         has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
         if trial.waiting.pending or (has_background and trial.has_broken_something):
             return True
-        is_end_unknown = trial.not_injected_reason or trial.until or "burst" in trial.fault
+        is_end_unknown = trial.not_injected_reason or trial.until or trial.fault.is_burst
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         return bool(is_end_unknown) or is_unanswered
 

@@ -1,7 +1,7 @@
 """Chooses the trials of a search: which fault to inject at which message of which request, and in what order.
 
 The input is the `WarmUp`, which lists the messages that each request causes without faults. The output is a list of
-`PlannedTrial`, each with an entry for `[[faults]]`. If an order commits a row and then publishes a job, for example,
+`PlannedTrial`, each with an entry for `[[trials]]`. If an order commits a row and then publishes a job, for example,
 one trial loses the answer to that COMMIT, and another crashes the program between the two steps.
 
 Nothing here touches a running program, so the same warm-up always gives the same plan.

@@ -7,32 +7,52 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+from chaosctl.applications.experiment.trials import (
+    ANOTHER_USER,
+    ITSELF,
+    HoldEnd,
+    RaceEnd,
+    race_against,
+)
 from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
-from chaosctl.experiment.model import Race, Until
 
 
 class LongHold(NamedTuple):
-    """A trial with `until`. `other` is the second request of a race "together"."""
+    """Where and for what to plan a `HoldTrial`."""
 
     request: KnownRequest
     message: UsualMessage
-    until: Until
-    race: Race | None = None
-    other: str = ""
+    until: HoldEnd
 
 
-def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold]:
+class LongRace(NamedTuple):
+    """The same for a `RaceTrial` with `until`."""
+
+    request: KnownRequest
+    message: UsualMessage
+    until: RaceEnd
+    against: str
+
+
+def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold | LongRace]:
     """Return one hold for each kind of call, in the request that does most."""
-    holds: dict[object, LongHold] = {}
+    holds: dict[object, LongHold | LongRace] = {}
     busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
     for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}
         calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
         local = *_local_transactions(request, warm_up), *_claimed_jobs(request, warm_up)
-        for hold in (*_under_lock(request, warm_up), *local, *calls, *_inserts(request, warm_up)):
+        candidates: list[LongHold | LongRace] = [
+            *_under_lock(request, warm_up),
+            *local,
+            *calls,
+            *_inserts(request, warm_up),
+        ]
+        for hold in candidates:
             # One label of SQL stands for any statement on its table, and only some of those may be fenced.
             route = route_of(request.name) if hold.until in ("lock-expiry", "timer") else ""
-            holds.setdefault((str(hold.message), hold.race, route), hold)
+            race = race_against(hold.against) if isinstance(hold, LongRace) else None
+            holds.setdefault((str(hold.message), race, route), hold)
     return list(holds.values())
 
 
@@ -146,7 +166,7 @@ def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp)
     return {name for each in writes for name in each.writes}.intersection(warm_up.polled)
 
 
-def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
     """Yield races that hold each write under a lock until that lock expires.
 
     The second request must want the same lock, as a repetition does. But a repetition may do no harm, so another
@@ -158,14 +178,14 @@ def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
     guarded = list(map(str, request.lock.guarded))
     guarded_writes = [each for each in request.messages if str(each) in guarded]
     for write in guarded_writes:
-        yield LongHold(request, write, "lock-expiry", "twice")
+        yield LongRace(request, write, "lock-expiry", ITSELF)
         if rivals:
-            yield LongHold(request, write, "lock-expiry", "together", rivals[0])
+            yield LongRace(request, write, "lock-expiry", rivals[0])
         elif request.is_idempotent:
-            yield LongHold(request, write, "lock-expiry", "two-users")
+            yield LongRace(request, write, "lock-expiry", ANOTHER_USER)
 
 
-def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
+def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
     """Yield a hold of the commit of each insert into a polled table, until a later row has been polled.
 
     That row comes from another user, because two users rarely wait for each other's locks.
@@ -178,7 +198,7 @@ def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
         program = warm_up.services.get(commit.source)
         can_be_overtaken = program and (program.role == "api" or program.replicas > 1)
         if commit.exchange in inserts and commit.nth == 1 and can_be_overtaken:
-            yield LongHold(request, commit, "poll", "two-users")
+            yield LongRace(request, commit, "poll", ANOTHER_USER)
 
 
 def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:

@@ -6,27 +6,44 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from chaosctl.applications.plan.holds import LongHold, is_commit
+from chaosctl.applications.experiment.trials import (
+    ANOTHER_USER,
+    ITSELF,
+    CrashTrial,
+    DelayTrial,
+    FailoverTrial,
+    Failure,
+    HalfOpenTrial,
+    HoldTrial,
+    LinkResetTrial,
+    MessageTrigger,
+    Race,
+    RaceEnd,
+    RaceTrial,
+    ResetTrial,
+    StatusTrial,
+    TrialTable,
+    race_against,
+)
+from chaosctl.applications.plan.holds import LongHold, LongRace, is_commit
 from chaosctl.applications.plan.races import HoldRanking
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
-from chaosctl.experiment.model import TAKEOVER, Race
-from chaosctl.experiment.values import duration_text
+from chaosctl.experiment.values import Range
 from chaosctl.services.experiment.default_plan import OUTAGE_S
 from chaosctl.services.traffic.labels import asked_label
 
-RESTART_AFTER = "10ms"
+RESTART_AFTER_S = 0.01
 """How long a program stays down after a trial has killed it."""
+
+LINK_RESET_S = 1.0
 
 MIN_DELAY_S = 0.7
 """The shortest delay. It gives workers that poll for jobs the time to act while the message is held."""
 
-FAILOVERS = {"reset": "isolation", "crash": "crash", "pause": "pause"}
-"""The kinds of faults that fail a replica, with their names in reports."""
-
-RACES_WITH_ITSELF: tuple[Race, ...] = ("twice", "two-users")
+RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
 
 MAX_LOST_COMMITS = 4
 MAX_DELAYS = 3
@@ -40,6 +57,7 @@ class RequestPlanner:
 
     def __init__(self, warm_up: WarmUp, request: KnownRequest) -> None:
         self.request = request
+        self._name = request.name
         self._warm_up = warm_up
         self.messages = [message for message in request.messages if self._program_of(message)]
         self.route = route_of(request.name)
@@ -64,9 +82,9 @@ class RequestPlanner:
 
     def faults(self) -> Iterator[PlannedTrial]:
         """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
-        yield from (self.trial("reset", message) for message in self._messages_to_reset())
+        yield from (self.reset(message) for message in self._messages_to_reset())
         yield from (self.crash(self._program_of(message), message) for message in self._gap_ends())
-        yield from (self.trial("status", call, "503") for call in self.stub_calls if call.is_refusable)
+        yield from (self._status(call) for call in self.stub_calls if call.is_refusable)
         if self.request.is_async:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
 
@@ -86,8 +104,8 @@ class RequestPlanner:
             if ours != theirs:
                 break
             common_triggers.append(_trigger_at(ours))
-        their_faults = [trial.fault | {"request": self.request.name} for trial in successes[0].faults()]
-        already_tried = [fault for fault in their_faults if fault["when"] in common_triggers]
+        their_faults = [each.fault.model_copy(update={"request": self.request.name}) for each in successes[0].faults()]
+        already_tried = [fault for fault in their_faults if fault.trigger in common_triggers]
         return [trial for trial in faults if trial.fault not in already_tried]
 
     def everything(self, max_occurrences: int) -> Iterator[PlannedTrial]:
@@ -97,21 +115,21 @@ class RequestPlanner:
         for message in messages:
             yield from self._all_faults_at(message, is_in_transaction=message.exchange in committing)
             if self._can_hold(message):
-                yield from (self._race(message, race) for race in RACES_WITH_ITSELF)
+                yield from (self._race(message, against) for against in RACES_WITH_ITSELF)
         for other in self.neighbours():
             for first, second in ((self, other), (other, self)):
                 for message in filter(first._can_hold, first.messages):
-                    yield first._race(message, "together", second)
+                    yield first._race(message, second.request.name)
 
     def _all_faults_at(self, message: UsualMessage, *, is_in_transaction: bool) -> Iterator[PlannedTrial]:
         program = self._program_of(message)
-        yield self.trial("reset", message)
+        yield self.reset(message)
         if message.commits or not is_in_transaction:  # A crash rolls a whole transaction back.
             yield self.crash(program, message)
         if message.commits or not message.is_answer:
             yield self._delay(message)
         if message in self._commit_answers:
-            yield self.trial("half-open", message)
+            yield self.half_open(message)
             if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
                 yield self.crash(message.callee, message)
                 yield self.crash(message.callee, message, is_outage=True)
@@ -130,8 +148,8 @@ class RequestPlanner:
         return None
 
     def _messages_to_reset(self) -> list[UsualMessage]:
-        # The transaction with the most writes is the main work, so the loss of its answer comes first.
         """Return the messages at which to reset the connection, those that find most bugs first."""
+        # The transaction with the most writes is the main work, so the loss of its answer comes first.
         write_counts = Counter(message.exchange for message in self.messages if message.writes or message.commits)
         answers = sorted(self._commit_answers, key=lambda message: -write_counts[message.exchange])
         answered = {_call_of(answer) for answer in answers}
@@ -189,27 +207,23 @@ class RequestPlanner:
                 steps.setdefault(message.exchange, message)
         return [step for step in steps.values() if step.nth == 1]
 
-    def failover(self, kind: str, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
+    def failover(self, by: Failure, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
         """Return a trial that fails one replica at a message, until another one has taken over."""
-        replica = "a standby" if standby else "the active"
-        action = f"{FAILOVERS[kind]} of {replica} {message.source}"
-        trial = self.trial(kind, message, action, target=message.source, until=TAKEOVER)
-        if standby:
-            trial.fault["standby"] = True
-        trial.covers = f"failover of {message.source}" if kind == "pause" and not standby else ""
+        program, replica = message.source, "a standby" if standby else "the active"
+        fault = FailoverTrial(request=self._name, when=_trigger_at(message), target=program, by=by, standby=standby)
+        trial = self._planned(fault, f"{by} of {replica} {program}", message)
+        trial.covers = f"failover of {program}" if by == "pause" and not standby else ""
         return trial
 
     def overtaken_leader(self, step: UsualMessage) -> PlannedTrial:
         """Return a pause during which the next leader writes newer data, at best for a later request."""
-        program = step.source
-        rival = next((each for each in self.neighbours() if each.steps_in_background(program)), None)
-        if rival:
-            keys, action = {"race": "together", "with": rival.request.name}, f"race with {rival.request.name}"
-        else:
-            race = "two-users" if self.request.is_idempotent else "twice"
-            keys, action = {"race": race}, f"race ({race})"
-        action += f", pause of the active {program}"
-        trial = self.trial("pause", self._before_transaction(step), action, target=program, until=TAKEOVER, **keys)
+        program, message = step.source, self._before_transaction(step)
+        rivals = (each.request.name for each in self.neighbours() if each.steps_in_background(program))
+        against = next(rivals, ANOTHER_USER if self.request.is_idempotent else ITSELF)
+        fault = FailoverTrial(
+            request=self._name, when=_trigger_at(message), target=program, by="pause", against=against
+        )
+        trial = self._planned(fault, f"{_race_text(against)}, pause of the active {program}", message)
         trial.covers = ""
         return trial
 
@@ -244,14 +258,14 @@ class RequestPlanner:
 
     def races_with_itself(self) -> Iterator[PlannedTrial]:
         holds = self._holds(self.messages, shared=set())
-        races = [[self._race(each, race) for each in holds[: MAX_HOLDS[race]]] for race in RACES_WITH_ITSELF]
-        yield from in_turns(races)
+        limits = {against: MAX_HOLDS[race_against(against)] for against in RACES_WITH_ITSELF}
+        yield from in_turns([self._race(each, against) for each in holds[:limit]] for against, limit in limits.items())
 
     def races_with(self, other: "RequestPlanner") -> list[PlannedTrial]:
         """Return the races in which this request is held, and the other one overtakes it."""
         messages = self.request.messages_if_first or self.messages
         holds = self._holds(messages, shared=other.request.reads | other.request.writes)
-        return [self._race(message, "together", other) for message in holds[: MAX_HOLDS["together"]]]
+        return [self._race(message, other.request.name) for message in holds[: MAX_HOLDS["together"]]]
 
     def _holds(self, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
         """Return the messages before which to hold a request, the likeliest first. Another one uses `shared`."""
@@ -267,61 +281,76 @@ class RequestPlanner:
         is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
         return is_call and bool(self._program_of(message)) and bool(message.commits or message.writes or message.locks)
 
-    def _race(
-        self, message: UsualMessage, race: Race, other: "RequestPlanner | None" = None, until: str = ""
-    ) -> PlannedTrial:
+    def _race(self, message: UsualMessage, against: str, until: RaceEnd | None = None) -> PlannedTrial:
         """Return a race that holds this message.
 
         If both requests share a connection, that hold blocks the second too. So its fallback holds the answer before.
         """
-        keys: dict[str, str] = {"race": race}
-        if other:
-            keys["with"] = other.request.name
-            action = f"race with {other.request.name}, held"
-        else:
-            action = f"race ({race}), held"
-        if until:
-            keys["until"] = until
-            action += f" until {until}"
-        trial = self.trial("delay", message, action, **keys)
-        trial.covers = "" if other or until else f"{self.request.name}, {race}"
+        action = f"{_race_text(against)}, held" + (f" until {until}" if until else "")
+        is_required = against in RACES_WITH_ITSELF and not until
+
+        def held_at(held: UsualMessage) -> PlannedTrial:
+            fault = RaceTrial(request=self._name, when=_trigger_at(held), against=against, until=until)
+            trial = self._planned(fault, action, held)
+            trial.covers = f"{self._name}, {fault.race}" if is_required else ""
+            return trial
+
+        trial = held_at(message)
         messages = self.messages if message in self.messages else self.request.messages_if_first
         earlier = messages[: messages.index(message)]
         answers = [each for each in earlier if each.is_answer and each.dest == message.source]
         if answers and until != "poll":
-            trial.fallback = self.trial("delay", answers[-1], action, **keys)
-            trial.fallback.covers = trial.covers
+            trial.fallback = held_at(answers[-1])
         return trial
 
     # Making trials.
 
-    def trial(self, kind: str, message: UsualMessage | None, action: str = "", **keys: object) -> PlannedTrial:
-        """Return a fault at a message, or else just before the request. `action` names it in reports."""
-        name = self.request.name
-        fault: dict[str, Any] = {"request": name, "kind": kind}
-        if message is None:
-            return PlannedTrial(name=f"{action or kind} [{name}]", fault=fault | keys)
-        fault["when"] = _trigger_at(message)
-        covers = f"{name}, {_call_of(message)}" if message.commits else ""
-        return PlannedTrial(name=f"{action or kind} at {message} [{name}]", fault=fault | keys, covers=covers)
+    def reset(self, message: UsualMessage, burst: int | None = None) -> PlannedTrial:
+        fault = ResetTrial(request=self._name, when=_trigger_at(message), burst=burst)
+        return self._planned(fault, f"{burst} resets" if burst else "reset", message)
+
+    def link_reset(self, source: str, dest: str) -> PlannedTrial:
+        fault = LinkResetTrial(request=self._name, source=source, dest=dest, duration=_exactly(LINK_RESET_S))
+        return self._planned(fault, f"reset of {source} -> {dest}", None)
+
+    def half_open(self, message: UsualMessage) -> PlannedTrial:
+        return self._planned(HalfOpenTrial(request=self._name, when=_trigger_at(message)), "half-open", message)
 
     def crash(self, service: str, message: UsualMessage | None, *, is_outage: bool = False) -> PlannedTrial:
-        action, length = ("outage", duration_text(OUTAGE_S)) if is_outage else ("crash", RESTART_AFTER)
-        trial = self.trial("crash", message, f"{action} of {service}", target=service, restart_after=length)
+        action, length_s = ("outage", OUTAGE_S) if is_outage else ("crash", RESTART_AFTER_S)
+        when = _trigger_at(message) if message else None
+        fault = CrashTrial(request=self._name, when=when, target=service, restart_after=_exactly(length_s))
+        trial = self._planned(fault, f"{action} of {service}", message)
         trial.is_long = is_outage
         return trial
 
-    def long_hold(self, hold: LongHold) -> PlannedTrial:
-        if not hold.race:
-            return self.trial("delay", hold.message, f"hold until {hold.until}", until=hold.until)
-        other = RequestPlanner(self._warm_up, self._warm_up.request(hold.other)) if hold.other else None
-        return self._race(hold.message, hold.race, other, hold.until)
+    def hang(self, answer: UsualMessage) -> PlannedTrial:
+        """Return a hold of an answer until its caller gives up."""
+        return self._planned(HoldTrial(request=self._name, when=_trigger_at(answer), until="timeout"), "hang", answer)
+
+    def long_hold(self, hold: LongHold | LongRace) -> PlannedTrial:
+        if isinstance(hold, LongRace):
+            return self._race(hold.message, hold.against, hold.until)
+        fault = HoldTrial(request=self._name, when=_trigger_at(hold.message), until=hold.until)
+        return self._planned(fault, f"hold until {hold.until}", hold.message)
+
+    def _status(self, call: UsualMessage) -> PlannedTrial:
+        fault = StatusTrial(request=self._name, when=_trigger_at(call))
+        return self._planned(fault, str(fault.status), call)
 
     def _delay(self, message: UsualMessage) -> PlannedTrial:
         """Return a delay. If the program has replicas, another one polls meanwhile."""
         program = self._warm_up.services[self._program_of(message)]
         delay_s = max(MIN_DELAY_S, self._warm_up.work_pause_s if program.replicas > 1 else 0)
-        return self.trial("delay", message, amount=duration_text(round(delay_s, 1)))
+        fault = DelayTrial(request=self._name, when=_trigger_at(message), amount=_exactly(round(delay_s, 1)))
+        return self._planned(fault, "delay", message)
+
+    def _planned(self, fault: TrialTable, action: str, message: UsualMessage | None) -> PlannedTrial:
+        """Return the entry for a fault at a message, or else just before the request. `action` names it in reports."""
+        if message is None:
+            return PlannedTrial(name=f"{action} [{self._name}]", fault=fault)
+        covers = f"{self._name}, {_call_of(message)}" if message.commits else ""
+        return PlannedTrial(name=f"{action} at {message} [{self._name}]", fault=fault, covers=covers)
 
 
 def in_turns(lists: Iterable[list[_Item]]) -> list[_Item]:
@@ -341,11 +370,18 @@ def _call_of(message: UsualMessage) -> str:
     return f"{message.caller} -> {message.callee}: {asked_label(message.label)}"
 
 
-def _trigger_at(message: UsualMessage) -> dict[str, object]:
-    """Return the `when` of a fault that waits for this message."""
-    trigger: dict[str, object] = {"from": message.source, "to": message.dest, "message": message.label}
-    if message.nth > 1:
-        trigger["nth"] = message.nth
-    if message.with_id:
-        trigger["with_id"] = True
-    return trigger
+def _race_text(against: str) -> str:
+    """Return how the name of a race begins."""
+    race = race_against(against)
+    return f"race with {against}" if race == "together" else f"race ({race})"
+
+
+def _trigger_at(message: UsualMessage) -> MessageTrigger:
+    """Return the `when` of a trial that waits for this message."""
+    return MessageTrigger(
+        source=message.source, dest=message.dest, message=message.label, nth=message.nth, with_id=message.with_id
+    )
+
+
+def _exactly(seconds: float) -> Range:
+    return Range(seconds, seconds)

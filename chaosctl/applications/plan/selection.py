@@ -27,11 +27,11 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
     elif additions:
         notes.append(f"--thorough adds {len(additions)} trials: each kind of fault at every message.")
 
-    kinds = dict.fromkeys(trial.fault["kind"] for trial in plan)
+    kinds = dict.fromkeys(trial.fault.injected().kind for trial in plan)
     for kind in kinds:
         if why := why_not_on_this_system(kind):
             notes.append(f"The fault {kind}, because {why}.")
-            plan = [trial for trial in plan if trial.fault["kind"] != kind]
+            plan = [trial for trial in plan if trial.fault.injected().kind != kind]
     return plan, notes
 
 

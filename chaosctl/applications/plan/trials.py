@@ -27,8 +27,14 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
+from chaosctl.applications.experiment.trials import (
+    DelayTrial,
+    Failure,
+    HoldTrial,
+    RaceTrial,
+)
 from chaosctl.applications.plan.holds import long_holds
-from chaosctl.applications.plan.requests import FAILOVERS, RequestPlanner, in_turns
+from chaosctl.applications.plan.requests import RequestPlanner, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.trials import KnownRequest, UsualMessage, WarmUp
 from chaosctl.services.experiment.default_plan import BURST_RESETS
@@ -36,6 +42,8 @@ from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, asked_
 
 MAX_PAUSES = 3
 """A replica is paused at no more than so many steps of one request."""
+
+_FAILURES: tuple[Failure, ...] = ("isolation", "crash", "pause")
 
 _Places = list[tuple[RequestPlanner, UsualMessage]]
 """Messages, each with the planner of its request."""
@@ -106,8 +114,9 @@ def _with_long_holds(warm_up: WarmUp, planners: list[RequestPlanner], plan: list
     """
     chosen = long_holds(warm_up, [planner.request for planner in planners])
     holds = [RequestPlanner(warm_up, hold.request).long_hold(hold) for hold in chosen]
-    places = [(each.fault["request"], each.fault["when"]) for each in holds if "race" not in each.fault]
-    weaker = [each for each in plan if "amount" in each.fault and (each.fault["request"], each.fault["when"]) in places]
+    places = [(each.fault.request, each.fault.when) for each in holds if isinstance(each.fault, HoldTrial)]
+    delays = [each for each in plan if isinstance(each.fault, DelayTrial)]
+    weaker = [each for each in delays if (each.fault.request, each.fault.trigger) in places]
     return holds + [trial for trial in plan if trial not in weaker]
 
 
@@ -120,9 +129,9 @@ def _failovers(warm_up: WarmUp, planners: list[RequestPlanner]) -> Iterator[Plan
             yield from _overtaken_leaders(name, planners)
         if places:
             planner, step = places[0]
-            yield from (planner.failover(kind, step) for kind in ("reset", "crash"))
+            yield from (planner.failover(by, step) for by in _FAILURES if by != "pause")
             if service.may_have_leader:
-                yield from (planner.failover(kind, step, standby=True) for kind in FAILOVERS)
+                yield from (planner.failover(by, step, standby=True) for by in _FAILURES)
 
 
 def _steps_to_pause(program: str, planners: list[RequestPlanner]) -> _Places:
@@ -143,13 +152,12 @@ def _overtaken_leaders(program: str, planners: list[RequestPlanner]) -> list[Pla
     for planner in reversed(planners):
         for step in planner.steps_in_background(program)[:MAX_PAUSES]:
             by_step[str(step)].append(planner.overtaken_leader(step))
-    return [max(trials, key=lambda each: "with" in each.fault) for trials in by_step.values()]
+    return [max(trials, key=lambda each: each.fault.race == "together") for trials in by_step.values()]
 
 
 def _once_per_link(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:
     """Yield the faults that test only how a program recovers from the trouble of one link."""
-    reset_triggers = [trial.fault["when"] for trial in plan if trial.fault["kind"] == "reset"]
-    reset_links = [{trigger["from"], trigger["to"]} for trigger in reset_triggers]
+    reset_links = [set(trial.fault.link) for trial in plan if trial.fault.is_reset]
     for source, dest in warm_up.links:
         if warm_up.role_of(source) == "stub":
             continue
@@ -158,8 +166,7 @@ def _once_per_link(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[P
         for planner in planners:
             on_link += [(planner, each) for each in planner.messages if {each.source, each.dest} == link]
         if link not in reset_links:
-            keys = {"from": source, "to": dest, "duration": "1s"}
-            yield planners[-1].trial("reset", None, f"reset of {source} -> {dest}", **keys)
+            yield planners[-1].link_reset(source, dest)
         if warm_up.role_of(dest) == "server":
             yield from islice(_bursts(on_link, source), 1)
         yield from islice(_half_opens(on_link), 1)
@@ -175,14 +182,14 @@ def _bursts(on_link: _Places, source: str) -> Iterator[PlannedTrial]:
     calls = [(planner, each) for planner, each in on_link if each.source == source]
     writes = [(planner, each) for planner, each in calls if each.writes or each.commits]
     for planner, call in writes or calls:
-        yield planner.trial("reset", call, f"{BURST_RESETS} resets", burst=BURST_RESETS)
+        yield planner.reset(call, burst=BURST_RESETS)
 
 
 def _half_opens(on_link: _Places) -> Iterator[PlannedTrial]:
     """Yield a half-open connection at each delivery, which a program that waits without a timeout never notices."""
     for planner, message in reversed(on_link):
         if message in planner.deliveries:
-            yield planner.trial("half-open", message)
+            yield planner.half_open(message)
 
 
 def _hangs(on_link: _Places) -> Iterator[PlannedTrial]:
@@ -192,14 +199,14 @@ def _hangs(on_link: _Places) -> Iterator[PlannedTrial]:
     """
     for planner, message in on_link:
         if message.is_answer and asked_label(message.label) not in (UNREAD_REQUEST, UNREAD_PUSH):
-            yield planner.trial("delay", message, "hang", until="timeout")
+            yield planner.hang(message)
 
 
 def _once_per_service(
     warm_up: WarmUp, planners: list[RequestPlanner], plan: list[PlannedTrial]
 ) -> Iterator[PlannedTrial]:
     """Yield a crash of each service that has none, and an outage of each server at which a program waits for work."""
-    crashed = {trial.fault.get("target") for trial in plan}
+    crashed = {trial.fault.failed_service for trial in plan}
     waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in planners for each in one.deliveries}
     # A server that hands work on may lose it, so a request with such work comes first.
     async_first = sorted(planners, key=lambda planner: not planner.request.is_async)
@@ -215,6 +222,8 @@ def _once_per_service(
 
 class _Kind(NamedTuple):
     fault: str
+    """The kind of the fault that is injected, which a delay shares with a hold, and a crash with some failovers."""
+    is_reset: bool
     is_race: bool
     has_other_request: bool
 
@@ -225,8 +234,8 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     by_kind: defaultdict[_Kind, list[PlannedTrial]] = defaultdict(list)
     for trial in by_name.values():
         # A pause with a race stays behind the plain pauses, whose findings are easier to read.
-        is_race = "race" in trial.fault and trial.fault["kind"] != "pause"
-        kind = _Kind(trial.fault["kind"], is_race, has_other_request=is_race and "with" in trial.fault)
-        by_kind[kind].append(trial)
-    kinds = sorted(by_kind, key=lambda kind: (kind.fault != "reset", not kind.has_other_request, not kind.is_race))
+        is_race = isinstance(trial.fault, RaceTrial)
+        has_other_request = is_race and trial.fault.race == "together"
+        by_kind[_Kind(trial.fault.injected().kind, trial.fault.is_reset, is_race, has_other_request)].append(trial)
+    kinds = sorted(by_kind, key=lambda kind: (not kind.is_reset, not kind.has_other_request, not kind.is_race))
     return in_turns(by_kind[kind] for kind in kinds)

@@ -7,13 +7,17 @@ Each *instance* of the application is a run of its own. The folders of the other
 """
 
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import SEARCH_FILE, read_json, safe_join, validate_json
+from chaosctl.analysis.history.files.folder import SEARCH_FILE, invalid_file_error, read_json, safe_join, validate_json
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow
+from chaosctl.applications.experiment.trials import (
+    TrialTable,
+)
+from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackTrace
 from chaosctl.support.errors import ExitCode
@@ -25,8 +29,8 @@ class PlannedTrial(msgspec.Struct, kw_only=True, omit_defaults=True):
     """An entry of the plan."""
 
     name: str
-    fault: dict[str, Any]
-    """Its entry in `[[faults]]`."""
+    fault: TrialTable
+    """Its entry in `[[trials]]`."""
     covers: str = ""
     """The commit or the race that it tests. A pass needs one injected trial of each, but none of the other trials."""
     is_long: bool = False
@@ -211,4 +215,7 @@ def read_search(folder: Path) -> Search | None:
     """Return the search in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
     file = safe_join(folder, SEARCH_FILE)
     content = read_json(file)
-    return None if content is None else validate_json(file, content, Search)
+    try:
+        return None if content is None else from_plain(content, Search)
+    except msgspec.ValidationError as error:
+        raise invalid_file_error(file, f"invalid run file: {error}") from error

@@ -9,12 +9,22 @@ The file follows the order of a run: changes and reference runs, the `WarmUp`, a
 """
 
 import re
-from typing import Any, Literal
+from typing import Literal, Self
 
 import msgspec
 
+from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.experiment.model import TAKEOVER, Race
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.applications.experiment.trials import (
+    FailoverTrial,
+    Failure,
+    Race,
+    ResetTrial,
+    TrialTable,
+    Until,
+)
+from chaosctl.applications.records.encoding import from_plain
 from chaosctl.services.traffic.labels import asked_label
 
 CLIENTS = "clients"
@@ -382,7 +392,7 @@ NO_REFERENCE_FOR_LEADER = "no reference run had shown what another replica write
 
 
 class HoldResult(FrozenRecord, frozen=True, kw_only=True):
-    """How a race, or a fault with `until`, has held its message."""
+    """How a race, a hold or a failover has held its message."""
 
     held_s: float = 0.0
     hung_s: float = 0.0
@@ -481,11 +491,8 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     """What was planned, and the record of each phase in `execution/trial.py`. A phase that did not run is empty."""
 
     name: str
-    fault: dict[str, Any] = {}
-    """Its entry in `[[faults]]`."""
-    requests: list[str]
-    """The names. In a race, the first is held."""
-    race: Race | None = None
+    fault: TrialTable
+    """Its entry in `[[trials]]`, without `name` and `count`."""
     is_follow_up: bool = False
     """Whether this is the second record of a failover: of one more request, after the replica has come back."""
 
@@ -537,39 +544,52 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     # What follows from the fault.
 
     @property
-    def reset_for_stacks(self) -> dict[str, Any] | None:
-        """The fault that may make a program log where it sends the message of this trial, if that is not known.
+    def requests(self) -> list[str]:
+        """The names. In a race, the first is held."""
+        return self.fault.requests
+
+    @property
+    def race(self) -> Race | None:
+        return self.fault.race
+
+    @property
+    def until(self) -> Until | None:
+        return self.fault.held_until
+
+    @property
+    def reset_for_stacks(self) -> ResetTrial | None:
+        """The trial that may make a program log where it sends the message of this one, if that is not known.
 
         A race logs nothing, nor does a program that is killed. The crash of a server makes all its callers log.
         """
-        is_known = self.stacks.first_attempt and not self.race and self.fault.get("kind") != "crash"
-        if is_known or "when" not in self.fault:
+        is_known = self.stacks.first_attempt and not self.race and not self.fault.is_crash
+        if is_known or self.fault.trigger is None:
             return None
-        return {"kind": "reset", "request": self.requests[0], "when": self.fault["when"]}
-
-    @property
-    def until(self) -> str:
-        """What its message is held for, or ""."""
-        until = self.fault.get("until")
-        return until if isinstance(until, str) else ""
+        return ResetTrial(request=self.fault.request, when=self.fault.trigger)
 
     @property
     def is_failover(self) -> bool:
-        return self.until == TAKEOVER
+        return isinstance(self.fault, FailoverTrial)
+
+    @property
+    def active_failure(self) -> Failure | None:
+        """How the active replica fails. None for a standby and in a follow-up, where its message is only held."""
+        if isinstance(self.fault, FailoverTrial) and not (self.is_follow_up or self.fault.standby):
+            return self.fault.by
+        return None
 
     @property
     def hits_active_replica(self) -> bool:
-        """False for a standby and in a follow-up, where the active replica's message is only held."""
-        return self.is_failover and not (self.is_follow_up or self.fault.get("standby"))
+        return self.active_failure is not None
 
     @property
     def has_stalled_leader(self) -> bool:
-        return self.hits_active_replica and self.fault.get("kind") == "pause"
+        return self.active_failure == "pause"
 
     @property
     def has_broken_something(self) -> bool:
         """False if a message was only held or delayed, which justifies no retry."""
-        return self.fault.get("kind", "delay") != "delay" or bool(self.until and not self.race)
+        return self.fault.may_break_something
 
 
 class WarmedUp(RunnerEvent):
@@ -595,20 +615,27 @@ class RestartObserved(RunnerEvent):
     changes: list[Change]
 
 
-class ResetTried(RunnerEvent):
+class TrialEvent(RunnerEvent):
+    """An event with the record of a trial."""
+
+    trial: Trial
+
+    @classmethod
+    def from_row(cls, row: EventRow) -> Self:
+        try:
+            trial = from_plain(row.fields.get("trial"), Trial)
+        except msgspec.ValidationError as error:
+            raise MalformedEventError(f'event "{row.event}" of {row.node}: {error}') from None
+        return super().from_row(msgspec.structs.replace(row, fields={"trial": trial}))
+
+
+class ResetTried(TrialEvent):
     """A connection was reset only to get a stack trace. This trial is not judged."""
 
-    trial: Trial
 
-
-class TrialEnded(RunnerEvent):
+class TrialEnded(TrialEvent):
     """A trial has ended, with its waits and probes."""
 
-    trial: Trial
-
     def __post_init__(self) -> None:
-        trial = self.trial
-        if len(trial.requests) != (2 if trial.race else 1) or (trial.race and len(trial.answers) > 2):
-            raise ValueError("a trial has one request, and a race has two with at most two answers")
-        if not isinstance(trial.fault.get("when", {}), dict):
-            raise ValueError("`when` must be a table")
+        if self.trial.race and len(self.trial.answers) > 2:
+            raise ValueError("a race has at most two answers")

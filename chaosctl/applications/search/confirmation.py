@@ -5,6 +5,7 @@ So one suspect of each cause runs again on an instance that does nothing else, a
 No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
 """
 
+from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.verdict.causes import group_by_cause
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.search.instance import Try
@@ -15,6 +16,11 @@ TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
 
 MAX_SUSPECTS_PER_CAUSE = 2
+
+
+def repetition_of(trial: PlannedTrial) -> TrialTable:
+    """Return the table with which a suspect is repeated, on new servers and in its regression test."""
+    return trial.fault.model_copy(update={"count": TRIES})
 
 
 class Confirmation:
@@ -59,7 +65,7 @@ class Confirmation:
         may_more_come = any(worker.has_machine for worker in self._pool.active(repeats=False))
         for worker in self._pool.active(repeats=True):
             if trial and worker.is_idle:
-                worker.give(trial, Try(trial.name, trial.fault | {"count": TRIES}, known_causes=set()))
+                worker.give(trial, Try(trial.name, repetition_of(trial), known_causes=set()))
             elif not (trial or worker.trial or may_more_come):
                 worker.dismiss()
 

@@ -25,6 +25,7 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
+from chaosctl.applications.records.encoding import decode, encode
 from chaosctl.applications.search.instance import PULSE_S, Failed, Job, Order, Report, Started, Waiting, file_digest
 from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
 from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
@@ -100,7 +101,7 @@ class LocalInstance:
     def send(self, order: Order | Job) -> None:
         assert self._process.stdin, "it is a pipe"
         with suppress(OSError, ValueError):  # It has ended, and `_listen` says so.
-            self._process.stdin.write(msgspec.json.encode(order) + b"\n")
+            self._process.stdin.write(encode(order) + b"\n")
             self._process.stdin.flush()
 
     def interrupt(self) -> None:
@@ -126,7 +127,7 @@ class LocalInstance:
                 if line == b"\n":
                     continue
                 try:
-                    report = msgspec.json.decode(line, type=Report)
+                    report = decode(line, Report)
                 except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
                     report = Failed(f"a report of the process that ran the application cannot be read: {error}")
                     self.interrupt()
@@ -244,7 +245,7 @@ class _RemoteInstance:
         self.thread.start()
 
     def send(self, order: Order) -> None:
-        self._orders.put(msgspec.json.encode(order).decode())
+        self._orders.put(encode(order).decode())
 
     def interrupt(self) -> None:
         self._orders.put(_STOP)
@@ -254,7 +255,7 @@ class _RemoteInstance:
         ended = Ended(Failed("the cluster has lost a job."), is_killed=True)
         try:
             with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
-                channel.put(msgspec.json.encode(job).decode())
+                channel.put(encode(job).decode())
                 ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
         except (OSError, RuntimeError, CancelledError) as error:
             ended = Ended(Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True)
@@ -266,7 +267,7 @@ class _RemoteInstance:
         while True:
             was_done = future.done()
             for line in channel.get():
-                if isinstance(report := msgspec.json.decode(line, type=Report | Ended), Ended):
+                if isinstance(report := decode(line, Report | Ended), Ended):
                     return report
                 listener(report)
             if was_done or channel.is_silent:
@@ -342,7 +343,7 @@ def _run_on_worker(name: str) -> None:
             return
         with TemporaryDirectory(prefix="chaosctl-") as results:
             os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
-            job = replace(msgspec.json.decode(lines[0], type=Job), results=results, is_temporary=True)
+            job = replace(decode(lines[0], Job), results=results, is_temporary=True)
             ended = _relay(job, channel)
             folder = ended.folder or next((str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}")), "")
             archive = io.BytesIO()
@@ -350,7 +351,7 @@ def _run_on_worker(name: str) -> None:
                 with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as tar:
                     tar.add(folder, arcname=".", filter=lambda member: _after_heartbeat(channel, member))
         data = archive.getvalue()
-        channel.put(msgspec.json.encode(replace(ended, folder=folder if data else "", archive=data)).decode())
+        channel.put(encode(replace(ended, folder=folder if data else "", archive=data)).decode())
 
 
 def _relay(job: Job, channel: _Channel) -> Ended:
@@ -366,11 +367,11 @@ def _relay(job: Job, channel: _Channel) -> Ended:
                 if line == _STOP:
                     instance.interrupt()
                 else:
-                    instance.send(msgspec.json.decode(line, type=Order))
+                    instance.send(decode(line, Order))
             with suppress(queue.Empty):
                 if isinstance(report := reports.get(timeout=POLL_S), Ended):
                     return report
-                channel.put(msgspec.json.encode(report).decode())
+                channel.put(encode(report).decode())
     finally:
         if not isinstance(report, Ended):
             instance.interrupt()

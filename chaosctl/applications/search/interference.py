@@ -57,7 +57,7 @@ class InterferenceGuard:
         if self._can_coexist:
             return True
         are_all_up = all(worker.up for worker in self._pool.active())
-        is_any_crashing = any(worker.trial and worker.trial.fault["kind"] == "crash" for worker in others)
+        is_any_crashing = any(worker.trial and worker.trial.fault.is_crash for worker in others)
         return are_all_up and not is_any_crashing
 
     # The three signs.

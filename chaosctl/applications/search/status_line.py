@@ -34,7 +34,7 @@ class StatusLine:
 
     def announce_plan(self) -> None:
         trials = self._schedule.waiting_trials()
-        requests = {trial.fault["request"] for trial in trials}
+        requests = {trial.fault.request for trial in trials}
         self._progress.say(f"Running {count_text(len(trials), 'trial')} for {count_text(len(requests), 'request')}.")
 
     def text(self) -> str:

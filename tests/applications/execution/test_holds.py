@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.experiment.fault_keys import as_fault_keys
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
 from chaosctl.experiment.values import toml_text
@@ -45,7 +46,7 @@ def run_trial(application, fault, exit_code, *settings):
     assert process.returncode == exit_code, process.stdout + process.stderr
 
     reference, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
-    planned = [trial.fault for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
+    planned = [as_fault_keys(trial.fault) for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
     for each in planned:
         each.get("when", {}).pop("with_id", None)
     assert fault in planned

@@ -11,8 +11,15 @@ import msgspec
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
+from chaosctl.applications.experiment.trials import (
+    ANOTHER_USER,
+    ITSELF,
+    TRIALS,
+    TrialTable,
+)
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.oracle.next_step import Wait, next_step
+from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.records.trials import (
     Answer,
     Change,
@@ -42,8 +49,18 @@ OK, CONFLICT, UNAUTHORIZED = Answer(status="200"), Answer(status="409"), Answer(
 ERROR = Answer(status="500", is_error=True)
 
 RESET = {"kind": "reset", "when": {"from": "db", "to": "api", "message": "answer to COMMIT"}}
-DELAY = {"kind": "delay", "when": {"from": "api", "to": "db", "message": "COMMIT"}}
-CRASH = {"kind": "crash", "target": "api"}
+AT_COMMIT = {"from": "api", "to": "db", "message": "COMMIT"}
+DELAY = {"kind": "delay", "when": AT_COMMIT, "amount": "1s"}
+HOLD = {"kind": "hold", "when": AT_COMMIT, "until": "timeout"}
+RACE = {"kind": "race", "when": AT_COMMIT, "against": ITSELF}
+CRASH = {"kind": "crash", "target": "api", "restart_after": "10ms"}
+FAILOVER = {"kind": "failover", "when": AT_COMMIT | {"from": "worker"}, "target": "worker", "by": "pause"}
+
+
+def table_of(keys, request=PAY) -> TrialTable:
+    """Return the trial that has these keys in a file."""
+    return TRIALS[keys["kind"]].model_validate({"request": request} | keys)
+
 
 SERVICES = {
     "api": KnownService(role="api"),
@@ -156,21 +173,21 @@ class Run:
     def ignoring(self, *patterns) -> "Run":
         return replace(self, ignore=patterns)
 
-    def fault(self, changes, *answers, fault=RESET, name="", requests=(PAY,), **fields) -> "Run":
+    def fault(self, changes, *answers, fault=RESET, name="", request=PAY, **fields) -> "Run":
+        table = table_of(fault, request)
         trial = trial_with(
             name=name or f"trial {len(self.trials) + 1}",
-            fault={"request": requests[0]} | fault,
-            requests=list(requests),
-            answers=list(answers or [OK] * len(requests)),
+            fault=table,
+            answers=list(answers or [OK] * len(table.requests)),
             changes=changes,
             **fields,
         )
         return replace(self, trials=(*self.trials, trial))
 
     def race(self, changes, *answers, race="twice", requests=(), **fields) -> "Run":
-        requests = requests or (PAY, CANCEL if race == "together" else PAY)
-        fault = DELAY | {"race": race} | ({"with": requests[1]} if race == "together" else {})
-        return self.fault(changes, *answers, fault=fault, requests=requests, race=race, **fields)
+        requests = requests or (PAY, CANCEL)
+        against = {"twice": ITSELF, "two-users": ANOTHER_USER, "together": requests[1]}[race]
+        return self.fault(changes, *answers, fault=RACE | {"against": against}, request=requests[0], **fields)
 
     def recording(self) -> Recording:
         """Return the records as they are read back from JSON."""
@@ -183,7 +200,7 @@ class Run:
         ]
         rows = [
             EventRow(time=0, node="runner", role="runner", event=name, fields=fields)
-            for name, fields in msgspec.json.decode(msgspec.json.encode(events))
+            for name, fields in msgspec.json.decode(encode(events))
         ]
         return replace(RecordingBuilder().call("pay", 0, 1).recording(), events=rows)
 

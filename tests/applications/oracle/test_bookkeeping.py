@@ -8,7 +8,15 @@ import pytest
 from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy
-from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, changed, new
+from tests.applications.oracle.recordings import (
+    CONFLICT,
+    ERROR,
+    OK,
+    PAY,
+    RACE,
+    changed,
+    new,
+)
 from tests.applications.oracle.test_exploration import explore
 from tests.applications.oracle.test_undone import CHARGE, REFUND, ROOM, at, saga, trip
 
@@ -59,7 +67,7 @@ def test_the_line_keeps_what_is_ignored_already():
 def test_only_a_long_hold_makes_a_race_a_question():
     run, rows = SHOP.twice([booked(), ROOM], OK, CONFLICT), [booked(tries=2), ROOM]
     assert run.race(rows, OK, CONFLICT).verdict() == "race: trips"
-    held = run.fault(rows, OK, CONFLICT, fault=DELAY | {"until": "lock-expiry"}, requests=[PAY] * 2, race="twice")
+    held = run.fault(rows, OK, CONFLICT, fault=RACE | {"until": "lock-expiry"})
     assert held.verdict() == "other values?: trips"
     assert run.race(rows, OK, CONFLICT, timed_out_call="POST /rooms").verdict() == "other values?: trips"
 

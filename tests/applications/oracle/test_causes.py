@@ -5,11 +5,22 @@ import pytest
 from chaosctl.applications.oracle.verdict.causes import Cause, group_by_cause, suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp
-from tests.applications.oracle.recordings import CANCEL, CRASH, DELAY, PAY, RESET, SERVICES
+from tests.applications.oracle.recordings import (
+    AT_COMMIT,
+    CANCEL,
+    CRASH,
+    FAILOVER,
+    PAY,
+    RACE,
+    RESET,
+    SERVICES,
+    table_of,
+)
 
 
 def suspect(kind, subjects="", requests=(PAY,), fault=RESET, doubt="", name="trial"):
-    trial = Trial(name=name, fault=fault, requests=list(requests), race="together" if len(requests) > 1 else None)
+    first, *second = requests
+    trial = Trial(name=name, fault=table_of(RACE | {"against": second[0]} if second else fault, first))
     symptom = Symptom(kind=kind, title="", subjects=subjects.split(), doubt=doubt)
     return suspect_of(trial, symptom, WarmUp(services=SERVICES))
 
@@ -20,7 +31,7 @@ def crash(service, **keys):
 
 CAUSES = {
     "POST /pay, doubled: a, b": suspect("doubled", "b a", [f"{PAY} #2"]),
-    "POST /cancel and POST /pay, race: a": suspect("race", "a", [PAY, CANCEL], DELAY),
+    "POST /cancel and POST /pay, race: a": suspect("race", "a", [PAY, CANCEL]),
     "POST /pay, half done: a": suspect("half done", "a"),
     "POST /pay, lost: a": suspect("lost", "a", fault=CRASH),
     "POST /cancel, lost: a": suspect("lost", "a", [CANCEL]),
@@ -29,10 +40,10 @@ CAUSES = {
     "POST /pay, doubled: a": suspect("doubled", "a", fault=crash("db")),
     "POST /pay, harms others: a": suspect("harms others", "a", fault=CRASH),
     "stuck after reset between api and db": suspect("stuck"),
-    "stuck after resets between worker and db": suspect("stuck", fault={"from": "worker", "to": "db", "burst": 3}),
+    "stuck after resets between worker and db": suspect("stuck", fault=RESET | {"when": FAILOVER["when"], "burst": 3}),
     "POST /pay, hangs: bank": suspect("hangs", "bank"),
     "POST /pay, scenario fails after a fault between api and db": suspect("scenario fails"),
-    "POST /pay, scenario fails after a race": suspect("scenario fails", "", [PAY, PAY], DELAY),
+    "POST /pay, scenario fails after a race": suspect("scenario fails", "", [PAY], RACE),
 }
 
 
@@ -45,8 +56,9 @@ def test_suspect_has_a_key_that_accepts_it_and_no_other(name):
     )
 
 
-def test_fault_may_name_several_services():
-    assert "api" in str(suspect("stuck", fault={"kind": "reset", "from": ["api", "worker"], "to": "db"}).cause)
+def test_reset_of_a_whole_link_has_the_cause_of_a_reset_on_that_link():
+    link_reset = {"kind": "link-reset", "from": "api", "to": "db", "duration": "1s"}
+    assert suspect("stuck", fault=link_reset).cause == suspect("stuck").cause
 
 
 def test_server_that_forgets_is_explained():
@@ -103,7 +115,7 @@ GROUPS = {
         {"missing: a": 2},
     ),
     "a crash loses it elsewhere": (
-        [suspect("lost", "a", fault=crash("db", when=DELAY["when"])), suspect("lost", "a")],
+        [suspect("lost", "a", fault=crash("db", when=AT_COMMIT)), suspect("lost", "a")],
         {"lost in a crash of db: a": 1, "missing: a": 1},
     ),
     "corrupt counts come before a missing entry": (
@@ -123,8 +135,7 @@ def test_suspects_are_grouped_and_the_worst_come_first(suspects, groups):
 
 
 def test_failover_alone_is_shown_before_one_with_a_race():
-    pause = {"kind": "pause", "target": "worker", "until": "takeover"}
-    alone, raced = suspect("doubled", "a", fault=pause), suspect("race", "a", fault=pause | {"race": "twice"})
+    alone, raced = suspect("doubled", "a", fault=FAILOVER), suspect("race", "a", fault=FAILOVER | {"against": "itself"})
     assert list(group_by_cause([raced, alone]).values()) == [[alone, raced]]
 
 
@@ -132,7 +143,7 @@ def test_worst_suspect_leads_its_group():
     suspects = [
         suspect("lost", "a b", name="4"),
         suspect("lost", "a", name="3"),
-        suspect("lost", "a", fault={"kind": "half-open"}, name="2"),
+        suspect("lost", "a", fault=RESET | {"kind": "half-open"}, name="2"),
         suspect("lost", "a b", doubt="late", name="0"),
     ]
     assert list(group_by_cause(suspects[::-1]).values()) == [suspects]

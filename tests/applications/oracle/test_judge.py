@@ -17,6 +17,7 @@ from tests.applications.oracle.recordings import (
     DELAY,
     EARLIER_ID,
     ERROR,
+    HOLD,
     LATE_ID,
     NOW_S,
     OK,
@@ -250,7 +251,6 @@ FAULTS = {
     "changes that could not be read": (SHOP.fault([], read_error="db is down"), "lost?: orders, payments"),
     "a fault that did not happen": (SHOP.fault([], not_injected_reason="no such message"), "pass"),
     "a burst sends many requests": (SHOP.fault([PAYMENT] * 5, fault=RESET | {"burst": 5}), "pass"),
-    "a crash of several services": (SHOP.fault([PAID], fault=CRASH | {"target": ["api", "db"]}), "lost: payments"),
 }
 
 # Races.
@@ -511,7 +511,7 @@ OUTSIDE = {
     "a second mail after a fault": (MAILER.fault([PAID, WELCOME, WELCOME]), "remark"),
     "a second mail after a hold": (MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY), "doubled: smtp"),
     "a second mail after a hang": (
-        MAILER.fault([PAID, WELCOME, WELCOME], fault=DELAY | {"until": "timeout"}),
+        MAILER.fault([PAID, WELCOME, WELCOME], fault=HOLD),
         "remark",
     ),
     "a second mail in a race": (MAILER.race([PAID, WELCOME, WELCOME], OK, CONFLICT), "race: smtp"),
@@ -603,7 +603,7 @@ IGNORED = {
 
 # Declared effects, recovery and the scenario.
 
-HANG = {"kind": "delay", "until": "timeout", "when": {"from": "bank", "to": "api"}}
+HANG = HOLD | {"when": {"from": "bank", "to": "api", "message": "answer to POST /charges"}}
 
 
 def outage(*, is_proven):
@@ -793,9 +793,7 @@ DAMAGED = {
         SHOP, reference_runs=(ReferenceRun(requests=[PAY], answers=[]),)
     ).fault([]),
     "a reference run of two with one answer": SHOP.twice([], OK).race([]),
-    "a race of one request": SHOP.race([], requests=[PAY]),
     "a race with three answers": REPEATABLE.race([], OK, OK, OK),
-    "a trigger that is no table": SHOP.fault([], fault={"when": 3}, hung_s=1),
 }
 
 
@@ -805,10 +803,26 @@ def test_record_that_contradicts_itself_is_refused(run):
         run.verdict()
 
 
+@pytest.mark.parametrize(
+    ("fault", "problem"),
+    [
+        (RESET | {"when": 3}, "when: "),
+        (RESET | {"against": "itself"}, "against: "),
+        (RESET | {"kind": "race"}, "against: "),
+        (RESET | {"kind": ["reset"]}, "`kind` is one of"),
+        (None, "`kind` is one of"),
+    ],
+)
+def test_record_of_a_trial_that_no_file_could_have_is_refused(fault, problem):
+    trial = {"name": "a", "fault": fault and fault | {"request": PAY}}
+    with pytest.raises(MalformedEventError, match=f"trial_ended.*{problem}"):
+        replace(SHOP, other_events=[("trial_ended", {"trial": trial})]).verdict()
+
+
 ODD = {
-    "a hang without a trigger": SHOP.fault([], fault={}, hung_s=1),
+    "a hang without a trigger": SHOP.fault([], fault=CRASH, hung_s=1),
     "a race without its reference runs": SHOP.race([PAYMENT] * 9),
-    "a request without reference runs": SHOP.fault([NOTE], requests=["POST /other"]),
+    "a request without reference runs": SHOP.fault([NOTE], request="POST /other"),
     "braces in names": app([new("{0}", **{"{a": "}"})]).fault([new("{0}", **{"{a": "{"})]),
 }
 

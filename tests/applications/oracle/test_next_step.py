@@ -10,6 +10,7 @@ import pytest
 from chaosctl.applications import execution
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next_step
+from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import Trial
 from tests.applications.oracle.recordings import CANCEL, OK, PAY, app, new
 
@@ -55,4 +56,4 @@ def test_the_runner_knows_nothing_else_of_the_oracle():
 
 def test_a_trial_in_another_format_is_refused_and_does_not_pass_as_empty():
     with pytest.raises(msgspec.ValidationError, match="changes"):
-        msgspec.convert({"name": "reset", "requests": ["pay"], "changes": []}, Trial)
+        from_plain({"name": "reset", "changes": []}, Trial)

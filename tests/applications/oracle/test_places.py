@@ -10,7 +10,19 @@ from chaosctl.applications.records.trials import Answer, StackFrame, Stacks, Sta
 from chaosctl.applications.reports.ci import annotations
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.applications.oracle.recordings import CONFLICT, DELAY, ERROR, OK, PAY, app, message, new
+from tests.applications.oracle.recordings import (
+    AT_COMMIT,
+    CONFLICT,
+    CRASH,
+    ERROR,
+    OK,
+    PAY,
+    RESET,
+    app,
+    message,
+    new,
+    table_of,
+)
 from tests.applications.oracle.test_exploration import explore
 
 TABLES = ["orders", "payments", "feed"]
@@ -107,16 +119,12 @@ def test_other_trials_of_a_finding_add_their_lines_without_the_callers_that_are_
 
 
 def race_with_reset(frame, service="api", **changes):
-    fault = {"kind": "reset", "request": PAY, "when": DELAY["when"]} | changes
-    reset = Trial(
-        name="reset", fault=fault, requests=[PAY], stacks=Stacks(first_attempt=[StackTrace(service, "Error", (frame,))])
-    )
+    fault = table_of(RESET | {"when": AT_COMMIT} | changes)
+    reset = Trial(name="reset", fault=fault, stacks=Stacks(first_attempt=[StackTrace(service, "Error", (frame,))]))
     return explore(replace(SHOP.race(ROWS * 2), other_events=[("reset_tried", {"trial": reset})]))
 
 
-@pytest.mark.parametrize(
-    "other", [{}, {"service": "worker"}, {"request": "GET /"}, {"when": DELAY["when"] | {"nth": 2}}]
-)
+@pytest.mark.parametrize("other", [{}, {"service": "worker"}, {"request": "GET /"}, {"when": AT_COMMIT | {"nth": 2}}])
 def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
     (finding,) = race_with_reset(StackFrame("/app.py", 2), **other).findings
     assert [(trace.error, trace.frames[0].line) for trace in finding.stacks] == ([] if other else [("", 2)])
@@ -147,5 +155,5 @@ def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
 
 def test_a_commit_of_the_restarted_program_is_not_counted_to_the_request():
     traffic = Traffic().call("INSERT orders").call("INSERT payments", "call", "").call("INSERT feed")
-    (finding,) = explore(traffic.trial(ERROR, fault={"kind": "crash", "target": "api"})).findings
+    (finding,) = explore(traffic.trial(ERROR, fault=CRASH)).findings
     assert finding.commits.startswith("In this trial, commit 1 of 3 lasted.")

@@ -8,7 +8,14 @@ import pytest
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
 from chaosctl.applications.records.trials import Absence, KnownService
-from tests.applications.oracle.recordings import OWN_ID, app, changed, mail, new
+from tests.applications.oracle.recordings import (
+    FAILOVER,
+    OWN_ID,
+    app,
+    changed,
+    mail,
+    new,
+)
 
 INVOICE = new("invoices", owner=OWN_ID)
 NEW_HOLDER = changed("leases", holder=("a", "b"))
@@ -23,9 +30,9 @@ def with_leader(changes):
 BILLING = with_leader([INVOICE])
 
 
-def failover(changes, kind="pause", takeover_s=3.0, run=BILLING, **fields):
+def failover(changes, by="pause", takeover_s=3.0, run=BILLING, **fields):
     absence = Absence(node="worker-1", length_s=30, takeover_s=takeover_s)
-    return run.fault(changes, fault={"kind": kind, "target": "worker", "until": "takeover"}, absence=absence, **fields)
+    return run.fault(changes, fault=FAILOVER | {"by": by}, absence=absence, **fields)
 
 
 def test_a_lease_may_change_its_holder_and_other_data_may_not():

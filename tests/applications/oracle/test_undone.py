@@ -165,9 +165,9 @@ def test_giving_up_after_202_is_a_question_unless_the_scenario_does_so_too():
     run = with_declined(usual, undone, [ACCEPTED, ACCEPTED], **fields)
     assert run.fault(undone, ACCEPTED).verdict() == run.fault([FAILED], ACCEPTED).verdict() == "pass"
     for request in (PAY, f"{PAY} #2"):
-        assert run.fault([FAILED, CHARGE], ACCEPTED, requests=[request]).verdict() == "not undone: bank"
-        assert run.fault([FAILED, REFUND], ACCEPTED, requests=[request]).verdict() != "pass"
-        assert run.fault([STARTED], ACCEPTED, requests=[request]).judgement().ending == "neither"
+        assert run.fault([FAILED, CHARGE], ACCEPTED, request=request).verdict() == "not undone: bank"
+        assert run.fault([FAILED, REFUND], ACCEPTED, request=request).verdict() != "pass"
+        assert run.fault([STARTED], ACCEPTED, request=request).judgement().ending == "neither"
 
 
 def test_what_the_abort_in_the_scenario_takes_back_is_no_part_of_the_record():
@@ -179,11 +179,11 @@ def test_what_the_abort_in_the_scenario_takes_back_is_no_part_of_the_record():
 
 def test_a_success_that_the_scenario_sends_second_may_lose_nothing():
     run = with_declined([trip("failed", "started"), charge("declined", "held")], [BOOKED, CAPTURED], [ACCEPTED] * 2)
-    assert run.fault([BOOKED], ACCEPTED, requests=[f"{PAY} #2"]).verdict() != "pass"
+    assert run.fault([BOOKED], ACCEPTED, request=f"{PAY} #2").verdict() != "pass"
 
 
 def test_a_request_that_is_refused_anyway_may_give_up_earlier_but_not_lose_its_mail():
-    declined, second = [FAILED, DEBIT, BACK], {"requests": [f"{PAY} #2"]}
+    declined, second = [FAILED, DEBIT, BACK], {"request": f"{PAY} #2"}
     run = with_declined([BOOKED, DEBIT], declined, [OK, CONFLICT])
     assert run.fault([FAILED], CONFLICT, **second).verdict() == "pass"
     assert run.fault([FAILED, *declined], ERROR, CONFLICT, **second).verdict() == "pass"

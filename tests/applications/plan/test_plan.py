@@ -4,6 +4,11 @@ from itertools import count
 
 import pytest
 
+from chaosctl.applications.experiment.trials import (
+    CrashTrial,
+    FailoverTrial,
+    MessageTrigger,
+)
 from chaosctl.applications.plan.trials import default_plan, thorough_additions
 from chaosctl.applications.records.trials import CLIENTS, KnownRequest, KnownService, UsualMessage, WarmUp
 
@@ -61,8 +66,8 @@ def plan_of(*requests, **fields):
 
 def places(plan, action):
     """Return the labels at which the trials with this action wait, in the order of the plan."""
-    triggers = [trial.fault["when"] for trial in plan if trial.name.startswith(f"{action} at ")]
-    return [when["message"] + (f" #{when['nth']}" if "nth" in when else "") for when in triggers]
+    triggers = [trial.fault.when for trial in plan if trial.name.startswith(f"{action} at ")]
+    return [when.message + (f" #{when.nth}" if when.nth > 1 else "") for when in triggers]
 
 
 JOB = [UsualMessage(source="queue", dest="worker", label="job", is_delivery=True)]
@@ -125,7 +130,7 @@ def test_each_kind_of_call_gets_one_503_and_each_stub_one_hang():
     plan = plan_of(request(*calls), request(ORDER, charge("POST /refunds"), name="refund"))
     assert sorted(places(plan, "503")) == ["GET /rates", "POST /charges", "POST /refunds"]
     assert places(plan, "hang") == ["answer to GET /rates"]
-    assert sum(trial.fault.get("until") == "timeout" for trial in plan) == 1
+    assert sum(trial.fault.held_until == "timeout" for trial in plan) == 1
 
 
 def test_commit_is_delayed_only_if_a_worker_could_overtake_it():
@@ -136,7 +141,7 @@ def test_commit_is_delayed_only_if_a_worker_could_overtake_it():
 def failovers(known, program, **fields):
     warm_up = warm_up_of(known)
     warm_up.services[program] = KnownService(role=ROLES[program], **{"replicas": 2} | fields)
-    return [trial for trial in default_plan(warm_up, [known]) if trial.fault.get("until") == "takeover"]
+    return [trial for trial in default_plan(warm_up, [known]) if isinstance(trial.fault, FailoverTrial)]
 
 
 def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a_transaction():
@@ -150,9 +155,9 @@ def test_active_replica_is_paused_before_each_step_and_never_with_the_locks_of_a
     [({"replicas": 1}, []), ({}, [False]), ({"has_standby": True}, [False, True]), ({"leases": ["a"]}, [False, True])],
 )
 def test_each_role_of_a_replica_is_paused_cut_off_and_crashed(fields, roles):
-    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields) if "race" not in trial.fault]
-    expected = [(is_standby, kind) for is_standby in roles for kind in ("crash", "pause", "reset")]
-    assert sorted(("standby" in fault, fault["kind"]) for fault in faults) == expected
+    faults = [trial.fault for trial in failovers(background(ACK), "worker", **fields) if not trial.fault.race]
+    expected = [(is_standby, by) for is_standby in roles for by in ("crash", "isolation", "pause")]
+    assert sorted((fault.standby, fault.by) for fault in faults) == expected
 
 
 BEGIN = ask("BEGIN", "worker", exchange=-1)
@@ -178,8 +183,8 @@ def test_replicas_of_an_api_fail_over_only_in_their_work_after_the_answer():
 
 def test_recovery_of_a_link_is_tested_once_and_not_per_request():
     plan = plan_of(background(ACK), request(ORDER, PUBLISH, JOB, ACK, name="other", is_async=True))
-    bursts = [trial.fault["when"] for trial in plan if "burst" in trial.fault]
-    assert sorted((when["from"], when["to"]) for when in bursts) == [
+    bursts = [trial.fault.link for trial in plan if trial.fault.is_burst]
+    assert sorted(bursts) == [
         ("api", "db"),
         ("api", "queue"),
         ("worker", "queue"),
@@ -205,8 +210,8 @@ def test_what_a_get_does_decides(messages, has_trials):
 
 def test_script_that_polls_and_acknowledges_is_aimed_at_by_the_id():
     plan = plan_of(background(ask("EVALSHA", "worker", "queue", commits=True, with_id=True)))
-    triggers = [trial.fault.get("when", {}) for trial in plan if trial.fault["kind"] == "crash"]
-    assert {"from": "worker", "to": "queue", "message": "EVALSHA", "with_id": True} in triggers
+    triggers = [trial.fault.when for trial in plan if isinstance(trial.fault, CrashTrial)]
+    assert MessageTrigger(source="worker", dest="queue", message="EVALSHA", with_id=True) in triggers
 
 
 # Races.
@@ -241,7 +246,7 @@ def test_race_holds_what_may_rely_on_an_earlier_read_or_lock(messages, labels):
 
 
 def test_race_on_a_shared_connection_falls_back_to_the_answer_of_the_read():
-    race = next(trial for trial in plan_of(request(SELL)) if "race" in trial.fault)
+    race = next(trial for trial in plan_of(request(SELL)) if trial.fault.race)
     assert places([race.fallback], "race (twice), held") == ["answer to SELECT stock"]
     assert race.fallback.covers == race.covers != ""
 
@@ -254,8 +259,8 @@ def test_neighbours_are_raced_with_each_of_them_held():
     plan = neighbours(SELL, sql("SELECT stock") + sql("DELETE stock"))
     assert places(plan, "race with cancel, held") == ["UPDATE stock"]
     assert places(plan, "race with pay, held") == ["DELETE stock"]
-    pairs = [(each.fault["request"], each.fault["with"], each.fault["race"]) for each in plan if "with" in each.fault]
-    assert pairs == [("pay", "cancel", "together"), ("cancel", "pay", "together")]
+    pairs = [each.fault.requests for each in plan if each.fault.race == "together"]
+    assert pairs == [["pay", "cancel"], ["cancel", "pay"]]
 
 
 def test_of_several_like_buyers_the_last_that_succeeds_is_raced_with_the_first_that_is_refused():
@@ -264,11 +269,11 @@ def test_of_several_like_buyers_the_last_that_succeeds_is_raced_with_the_first_t
         request(SELL, name="buy #2", neighbours={"buy #3": ""}),
         request(sql("SELECT stock"), name="buy #3"),
     )
-    assert ("buy #2", "buy #3") in {(trial.fault["request"], trial.fault.get("with")) for trial in plan}
+    assert ["buy #2", "buy #3"] in [trial.fault.requests for trial in plan]
 
 
 def test_neighbours_that_cannot_overlap_are_not_raced():
-    assert not any("with" in trial.fault for trial in neighbours(SELL, SELL, "it needs the answer"))
+    assert not any(trial.fault.race == "together" for trial in neighbours(SELL, SELL, "it needs the answer"))
 
 
 def test_read_that_fills_a_cache_is_held_before_that():
@@ -283,7 +288,7 @@ def test_request_that_is_usually_refused_is_held_at_what_it_writes_if_it_comes_f
 
 def test_creation_against_its_first_use_gets_one_trial_at_the_end():
     plan = neighbours(sql("INSERT stock"), SELL)
-    assert [trial for trial in plan if "with" in trial.fault] == plan[-1:]
+    assert [trial for trial in plan if trial.fault.race == "together"] == plan[-1:]
 
 
 # The whole plan.
@@ -291,7 +296,7 @@ def test_creation_against_its_first_use_gets_one_trial_at_the_end():
 
 def test_same_request_in_a_later_step_gets_no_trials_unless_it_does_something_else():
     def tested(later):
-        return {trial.fault["request"] for trial in plan_of(request(SELL), later)}
+        return {trial.fault.request for trial in plan_of(request(SELL), later)}
 
     again = request(SELL)
     again.name = "pay #2"
@@ -304,7 +309,7 @@ def test_refused_request_gets_faults_only_from_where_it_differs_from_a_success()
     start = sql("INSERT orders")
     done, refused = request(start, charge(), status="201"), request(start, sql("UPDATE orders"), status="409")
     refused.name, refused.messages[0] = "pay #2", done.messages[0]
-    plan = [trial for trial in plan_of(done, refused) if trial.fault["request"] == "pay #2"]
+    plan = [trial for trial in plan_of(done, refused) if trial.fault.request == "pay #2"]
     assert places(plan, "reset") == ["answer to UPDATE orders", "UPDATE orders"]
 
 
@@ -315,8 +320,8 @@ def test_table_on_another_server_is_shared_only_if_it_may_be_a_replica(label, is
 
 def test_search_that_is_cut_short_has_tried_each_request_and_each_kind():
     first = plan_of(request(ORDER, charge()), request(SELL, name="other"))[:8]
-    assert {trial.fault["request"] for trial in first} == {"pay", "other"}
-    assert {trial.fault["kind"] for trial in first} == {"reset", "delay", "crash", "status"}
+    assert {trial.fault.request for trial in first} == {"pay", "other"}
+    assert {trial.fault.kind for trial in first} == {"reset", "race", "hold", "crash", "status"}
 
 
 def test_long_transaction_needs_no_more_trials_than_a_short_one():

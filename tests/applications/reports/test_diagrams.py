@@ -1,8 +1,7 @@
 """The request of a trial as a sequence diagram, and the page of an exploration. Times are in milliseconds."""
 
-from msgspec import to_builtins
-
 from chaosctl.analysis.history.files.folder import write_json
+from chaosctl.applications.records.encoding import to_plain
 from chaosctl.applications.records.exploration import (
     EXPLORATION_FILE,
     ApplicationExploration,
@@ -15,14 +14,17 @@ from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.request import diagram_of_request
-from tests.applications.oracle.recordings import trial_with
+from tests.applications.oracle.recordings import RACE, RESET, table_of, trial_with
 from tests.reports.samples import HOSTILE_TEXT
 from tests.reports.test_request_flow import paid_twice, shop
 
 
 def add_trial(run, messages, **fields):
-    trial = to_builtins(
-        trial_with(**{"name": "f", "requests": ["order"], "key": "A"} | fields, messages=[row.id for row in messages])
+    trial = to_plain(
+        trial_with(
+            **{"name": "f", "fault": table_of(RESET, "order"), "key": "A"} | fields,
+            messages=[row.id for row in messages],
+        )
     )
     return run.event(900, "runner", "trial_ended", role="runner", trial=trial)
 
@@ -39,7 +41,7 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
     run.message(185, "api", "db", type="COMMIT", commits=True, connection=2, exchange=1)
     second_messages = [row.id for row in run.messages[-2:]]
     run.message(195, "api", "db", type="COMMIT", commits=True, connection=1, exchange=1)
-    add_trial(run, run.messages, second_messages=second_messages)
+    add_trial(run, run.messages, second_messages=second_messages, fault=table_of(RACE, "order"))
 
     steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0, ["stock"])).rows()]
     assert [f"{step.senders[0]}: {step.text}" for step in steps] == [

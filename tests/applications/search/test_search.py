@@ -21,8 +21,9 @@ from chaosctl.applications.search.resume import changes_between
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import RunError
+from tests.applications.oracle.recordings import CRASH, RESET, table_of
 
-PLAN = [PlannedTrial(name=f"t{n}", fault={"request": "r", "kind": "crash" if n % 3 else "reset"}) for n in range(20)]
+PLAN = [PlannedTrial(name=f"t{n}", fault=table_of(CRASH if n % 3 else RESET)) for n in range(20)]
 BUGS = {"t2", "t19"}
 MAX_TURNS = 3000
 
@@ -36,7 +37,7 @@ class FakeInstance:
 
     def send(self, order):
         if isinstance(order, Try):
-            self.cluster.log.append("repetition" if "count" in order.fault else "trial")
+            self.cluster.log.append("repetition" if order.fault.count > 1 else "trial")
         self.steps.append(order)
 
     def interrupt(self):
@@ -67,7 +68,11 @@ class FakeInstance:
 
 def suspect_in(name):
     symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
-    return Suspect(name=name, request="r", fault={}, symptom=symptom, cause=cause, key=cause) if name in BUGS else None
+    return (
+        Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=cause)
+        if name in BUGS
+        else None
+    )
 
 
 class FakeDisk:
@@ -86,7 +91,7 @@ class FakeDisk:
         pass
 
     def read_trials(self, run):
-        return WarmUp(), {name: Judgement(Trial(name=name, requests=["r"]), [], []) for name in run.trials}
+        return WarmUp(), {name: Judgement(Trial(name=name, fault=table_of(RESET)), [], []) for name in run.trials}
 
 
 class FakeCluster:

@@ -135,7 +135,7 @@ class TrialAnalysis:
     def diff(self, ending: Ending, actual: list[Change], expected: list[Change]) -> EndingDiff:
         """Return the differences between two lists of changes, sorted into wrong and doubtful by `tolerances.py`."""
         surplus, missing = self.comparison.mismatch(actual, expected)
-        written_at_restart = self.reference.restarts.get(str(self.trial.fault.get("target")), [])
+        written_at_restart = self.reference.restarts.get(self.trial.fault.failed_service, [])
         surplus = self.comparison.subtract(surplus, self.scope.own(written_at_restart))
 
         tolerances = Tolerances(self.trial, expected, self.warm_up, self.scope, self.comparison)

@@ -64,7 +64,7 @@ def _invariants_of_own_work(trial: Trial) -> list[Invariant]:
 
 def tests_data(trial: Trial) -> bool:
     """Return whether the changes of a trial are judged. A burst of resets tests only the recovery."""
-    return bool(trial.answers) and not trial.not_injected_reason and not trial.fault.get("burst")
+    return bool(trial.answers) and not trial.not_injected_reason and not trial.fault.is_burst
 
 
 # The request's own work. `harm.py` puts a sentence such as "Acknowledged work is lost" before the first four titles.
@@ -443,10 +443,10 @@ def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
     if row.expires:
         return True
     fault = analysis.trial.fault
-    if fault.get("kind") == "crash":
+    if fault.is_crash:
         if row.verb == "gone":
             return False  # Rows that vanish with a crash were not durable.
-        has_program_restarted = analysis.warm_up.role_of(str(fault.get("target"))) != "server"
+        has_program_restarted = analysis.warm_up.role_of(fault.failed_service) != "server"
         if row.verb == "changed" and has_program_restarted:
             return True
     return is_among(row.table, analysis.warm_up.polled)
@@ -475,9 +475,8 @@ def calls_time_out(analysis: TrialAnalysis) -> Anomaly | None:
     trial = analysis.trial
     if not trial.hold.hung_s:
         return None
-    held_answer = trial.fault.get("when", {})
-    stub, program = held_answer.get("from", "a service"), held_answer.get("to", "a service")
-    return Anomaly(NO_TIMEOUT, [str(stub)], facts={"program": program, "seconds": trial.hold.hung_s})
+    stub, program = (name or "a service" for name in trial.fault.link)
+    return Anomaly(NO_TIMEOUT, [stub], facts={"program": program, "seconds": trial.hold.hung_s})
 
 
 IN_DOUBT = AnomalyType(

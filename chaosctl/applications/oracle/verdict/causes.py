@@ -16,11 +16,16 @@ narrower: it covers one kind of symptom for one request, or one link on which a 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, get_args
+from typing import get_args
 
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.applications.experiment.trials import (
+    FailoverTrial,
+    HalfOpenTrial,
+    TrialTable,
+)
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import Harm
@@ -71,7 +76,7 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     request: str
-    fault: dict[str, Any]
+    fault: TrialTable
     symptom: Symptom
     cause: Cause
     key: Cause
@@ -94,7 +99,7 @@ def open_suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str])
 
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
     """Return a trial that went wrong, with the cause, the key and the remedy for one of its symptoms."""
-    target = str(trial.fault.get("target", ""))
+    target = trial.fault.failed_service
     request = " and ".join(sorted({route_of(name) for name in trial.requests}))
     subjects = frozenset(symptom.subjects)
 
@@ -133,8 +138,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
 def _special_cause(request: str, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause | None:
     """Return the cause of a symptom whose kind and subjects would not tell two bugs apart, and otherwise None."""
     if symptom.kind == "stuck":
-        fault = "resets" if trial.fault.get("burst") else trial.fault.get("kind")
-        target = trial.fault.get("target")
+        fault = "resets" if trial.fault.is_burst else trial.fault.injected().kind
+        target = trial.fault.failed_service
         where = f" of {target}" if target else _link_text(trial, warm_up)
         return Cause(f"stuck after {fault}{where}")
     if symptom.kind == "scenario fails":
@@ -161,21 +166,15 @@ def _narrowed(cause: Cause, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> 
 def _worker_at_fault(trial: Trial, warm_up: WarmUp) -> str:
     """Return the worker whose message the fault has hit, or "". A program that others call does not count."""
     called = {callee for _caller, callee in warm_up.links}
-    for service in _services_at_fault(trial):
+    for service in trial.fault.link:
         if warm_up.role_of(service) == "worker" and service not in called:
             return service
     return ""
 
 
-def _services_at_fault(trial: Trial) -> tuple[str, str]:
-    """Return the two ends of the link that the fault has hit, with "" for one that it does not name."""
-    link = trial.fault.get("when") or trial.fault
-    return str(link.get("from", "")), str(link.get("to", ""))
-
-
 def _link_text(trial: Trial, warm_up: WarmUp) -> str:
     """Return " between api and db", with the program first whichever way the message went, or ""."""
-    services = _services_at_fault(trial)
+    services = trial.fault.link
     if not all(services):
         return ""
     first, second = sorted(services, key=lambda name: (warm_up.role_of(name) in ("server", "stub"), name))
@@ -279,7 +278,7 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
         worst_first.index(kind_by_harm),
         worst_first.index(symptom.kind),
         -len(symptom.subjects),
-        suspect.fault.get("kind") == "half-open",
+        isinstance(suspect.fault, HalfOpenTrial),
         suspect.name,  # This only makes the order stable.
     )
 
@@ -290,7 +289,7 @@ def _worst_rank(group: list[Suspect]) -> tuple[object, ...]:
 
 def _rank_in_group(suspect: Suspect) -> tuple[object, ...]:
     """Return a key that puts a failover with an added race last, because a plain one is easier to understand."""
-    is_combined = "race" in suspect.fault and suspect.fault.get("until") == "takeover"
+    is_combined = isinstance(suspect.fault, FailoverTrial) and suspect.fault.race is not None
     return bool(suspect.symptom.doubt), is_combined, _rank(suspect)
 
 
@@ -301,8 +300,8 @@ def _blame_resets_first(suspects: Sequence[Suspect]) -> list[Suspect]:
     """
 
     def loss(suspect: Suspect) -> tuple[object, ...]:
-        return suspect.request, str(suspect.fault.get("when")), suspect.symptom.kind, *suspect.symptom.subjects
+        return suspect.request, suspect.fault.trigger, suspect.symptom.kind, *suspect.symptom.subjects
 
-    resets = [each for each in suspects if each.fault.get("kind") == "reset" and each.symptom.kind == "lost"]
-    causes = {loss(each): each.cause for each in resets if each.fault.get("when")}
+    resets = [each for each in suspects if each.fault.is_reset and each.symptom.kind == "lost"]
+    causes = {loss(each): each.cause for each in resets if each.fault.trigger}
     return [replace(each, cause=causes.get(loss(each), each.cause)) for each in suspects]

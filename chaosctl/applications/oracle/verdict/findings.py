@@ -205,10 +205,7 @@ def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: S
 
 
 def _requests_of(group: list[Suspect]) -> list[str]:
-    requests: set[str] = set()
-    for suspect in group:
-        requests.update(str(suspect.fault[key]) for key in ("request", "with") if key in suspect.fault)
-    return sorted(requests)
+    return sorted({name for suspect in group for name in suspect.fault.requests})
 
 
 def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
@@ -222,7 +219,7 @@ def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
         return []
     if symptom.kind == "stays wrong":
         when = "afterwards"
-    elif "race" in suspect.fault:
+    elif suspect.fault.race:
         when = "in the race"
     else:
         when = "with the fault"

@@ -1,6 +1,6 @@
 """What does a report say about a message that was held back, and about a hold that was too short to test anything?
 
-A fault with `until` holds a message until a timer of the application fires, such as a timeout or the expiry of a lock.
+A trial with `until` holds a message until a timer of the application fires, such as a timeout or the expiry of a lock.
 The hold has then *outlasted* that timer. `execution/holds.py` does the waiting.
 """
 
@@ -42,4 +42,4 @@ def not_outlasted(trial: Trial) -> str:
 
 
 def _held_message(trial: Trial) -> str:
-    return str(trial.fault.get("when", {}).get("message", "message"))
+    return trial.fault.trigger.message if trial.fault.trigger else "message"

@@ -16,6 +16,12 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import CLIENT, Hop
+from chaosctl.applications.experiment.trials import (
+    DelayTrial,
+    FailoverTrial,
+    HoldTrial,
+    RaceTrial,
+)
 from chaosctl.applications.records.exploration import Finding, LoggedTrace, Statement
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import (
@@ -29,6 +35,7 @@ from chaosctl.applications.records.trials import (
     WarmedUp,
 )
 from chaosctl.applications.reference.behavior import is_among
+from chaosctl.faults.network.labelled import has_label
 from chaosctl.support.text import plural
 
 MAX_STATEMENTS = 8
@@ -52,13 +59,13 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
     is_log_complete = len(hops) == len(set(trial.observation.messages))  # That of a killed run may end early.
     expected = _expected_messages(trial, recording) if calls and is_log_complete else []
-    crashed = None
-    if expected and trial.fault.get("kind") == "crash":
-        crashed = trial.fault.get("target")
+    if expected and trial.fault.is_crash:
         calls = _without_startup(calls, expected)
 
-    commits = _Commits(calls, expected, crashed)
-    sent = [Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls)]
+    commits = _Commits(calls, expected, trial)
+    sent = [
+        Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls, trial)
+    ]
     unsent = list(_unsent(calls, expected, finding.subjects, recording))
     return replace(
         finding,
@@ -71,7 +78,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
 def _expected_messages(trial: Trial, recording: Recording) -> list[UsualMessage]:
     """Return the messages of the request without a fault, or none if the trial cannot be compared with them."""
     warm_ups = events_of(recording, WarmedUp)
-    has_several_requests = trial.race or trial.fault.get("burst")
+    has_several_requests = trial.race or trial.fault.is_burst
     is_truncated = len(trial.observation.messages) >= MAX_TRIAL_MESSAGES
     if has_several_requests or is_truncated or not warm_ups:
         return []
@@ -92,7 +99,7 @@ def _without_startup(calls: list[Hop], expected: list[UsualMessage]) -> list[Hop
 # Statements.
 
 
-def _deciding(calls: list[Hop]) -> list[Hop]:
+def _deciding(calls: list[Hop], trial: Trial) -> list[Hop]:
     """Return the message that the fault hit, and the most relevant ones near it, in their order and without repeats."""
     if not calls:
         return []
@@ -105,7 +112,8 @@ def _deciding(calls: list[Hop]) -> list[Hop]:
         if relevance is not None and identity not in seen:
             relevance_at[position] = relevance
             seen.add(identity)
-    relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.AT_FAULT)
+    if isinstance(trial.fault, RaceTrial) and calls[hit].fault:
+        relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.AT_FAULT)
     best_first = sorted(relevance_at, key=lambda position: (relevance_at[position], abs(position - hit)))
     return [calls[position] for position in sorted(best_first[:MAX_STATEMENTS])]
 
@@ -131,9 +139,6 @@ def _racing_reads(calls: list[Hop], hit: int) -> Iterator[int]:
 
     For the held request, that is its last read of the held table, or else of any. The other request repeats that read.
     """
-    fault = calls[hit].fault
-    if not fault or "race" not in fault.details:
-        return
     reads = [position for position, hop in enumerate(calls) if hop.is_read]
     before = [position for position in reads if position < hit]
     if not before:
@@ -184,7 +189,9 @@ def _matches(hop: Hop, expected: UsualMessage) -> bool:
 class _Commits:
     """Gives the commits of SQL in the first attempt the numbers that they have without a fault."""
 
-    def __init__(self, calls: list[Hop], expected: list[UsualMessage], crashed: str | None) -> None:
+    def __init__(self, calls: list[Hop], expected: list[UsualMessage], trial: Trial) -> None:
+        self._trial = trial
+        crashed = trial.fault.failed_service if trial.fault.is_crash else None
         self._expected = [each for each in expected if each.commits and each.is_sql and not each.is_answer]
         self._sent = [hop for hop in calls if hop.commits and hop.sql and not hop.attempt]
         self._numbers: dict[int, int] = {}  # By the ID of the message.
@@ -206,7 +213,7 @@ class _Commits:
         if hop.id in self._numbers:
             parts.append(f"commit {self._numbers[hop.id]} of {len(self._expected)}")
         if hop.is_hit:
-            parts.append(_fault_text(hop))
+            parts.append(_fault_text(hop, self._trial))
         if fate := _fate_text(hop):
             parts.append(fate)
         return ", ".join(parts)
@@ -225,10 +232,14 @@ class _Commits:
         return sentence
 
 
-def _fault_text(hop: Hop) -> str:
+def _fault_text(hop: Hop, trial: Trial) -> str:
     if not hop.fault:
         return "fault at its answer"
-    return "held" if hop.fault.kind == "delay" else "fault here"
+    if isinstance(trial.fault, FailoverTrial):  # Its replica may lose further messages.
+        is_held = trial.active_failure != "crash" and has_label(hop.label, trial.fault.when.message)
+    else:
+        is_held = isinstance(trial.fault, DelayTrial | HoldTrial | RaceTrial)
+    return "held" if is_held else "fault here"
 
 
 def _fate_text(hop: Hop) -> str:
@@ -277,15 +288,14 @@ def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tup
     for trace in trial.stacks.retries:
         yield trace, "during the retry"
     for other in others:
-        is_reset_of_finding = other.name in names and other.fault.get("kind") == "reset"
+        is_reset_of_finding = other.name in names and other.fault.is_reset
         if is_reset_of_finding and (trace := _trace_at_fault(other)):
             yield trace, "in another trial of this finding"
 
 
 def _trace_at_fault(trial: Trial) -> StackTrace | None:
     """Return the first trace of the program whose message was hit, if any."""
-    when = trial.fault.get("when", {})
     for trace in trial.stacks.first_attempt:
-        if trace.service in (when.get("from"), when.get("to")):
+        if trial.fault.trigger and trace.service in trial.fault.link:
             return trace
     return None

@@ -46,7 +46,7 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
     """Return one sentence, or ""."""
     if symptom.is_question:
         return ""
-    crashed = warm_up.services.get(str(trial.fault.get("target")))
+    crashed = warm_up.services.get(trial.fault.failed_service)
     if crashed and crashed.why_it_forgets and symptom.kind in ("harms others", "lost"):
         return _DURABLE
     if symptom.kind == "stuck" and trial.waiting.outage:

@@ -130,7 +130,7 @@ def _how_sent(trial: Trial) -> str:
         how = "with no answer" if status == "no answer" else f"answered with {status}"
 
     if trial.has_stalled_leader:
-        how += f", with a pause of the active {trial.fault.get('target')}"
+        how += f", with a pause of the active {trial.fault.failed_service}"
     elif trial.hold.expired_lock:
         how += f", with a stall of {trial.hold.held_s:.0f} s that outlasted its lock"
     return f"{trial.requests[0]}, {how}"

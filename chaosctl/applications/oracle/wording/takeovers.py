@@ -6,17 +6,21 @@ These are only remarks. A slow takeover is no bug, and neither is a missing one,
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
+from chaosctl.applications.experiment.trials import (
+    FailoverTrial,
+    Failure,
+)
 from chaosctl.applications.records.trials import Absence, Trial, WarmUp
 
-_STATE_BY_FAULT = {"pause": "paused", "reset": "isolated", "crash": "down"}
+_STATES: dict[Failure, str] = {"pause": "paused", "isolation": "isolated", "crash": "down"}
 
 
 def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
     """Yield the longest takeover for each program and kind of fault, or else the longest wait for one."""
     absences_by_fault: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
     for trial in trials:
-        if trial.injection.absence and trial.hits_active_replica and not trial.not_injected_reason:
-            absences_by_fault[str(trial.fault.get("target")), _replica_state(trial)].append(trial.injection.absence)
+        if trial.injection.absence and trial.active_failure and not trial.not_injected_reason:
+            absences_by_fault[trial.fault.failed_service, _STATES[trial.active_failure]].append(trial.injection.absence)
     for (name, state), absences in sorted(absences_by_fault.items()):
         if times := [each.takeover_s for each in absences if each.takeover_s is not None]:
             yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
@@ -33,7 +37,7 @@ def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
         if trial.not_injected_reason:
             what = f"request after the {trial.name}" if trial.is_follow_up else trial.name
             yield f"The {what}: {trial.not_injected_reason}."
-    targets = [trial.fault.get("target") for trial in failovers]
+    targets = [trial.fault.failed_service for trial in failovers]
     for name, service in warm_up.services.items():
         if service.may_have_leader and name not in targets:
             yield f"A failover of {name}. That needs a request for which it writes something in the background."
@@ -41,20 +45,17 @@ def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
 
 def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
     """Yield what a finding says about the replica that failed. `is_repeated` is whether too much work was done."""
-    if (absence := trial.injection.absence) is None:
+    absence, fault = trial.injection.absence, trial.fault
+    if absence is None or not isinstance(fault, FailoverTrial):
         return
-    role = "standby" if trial.fault.get("standby") else "active replica"
+    role = "standby" if fault.standby else "active replica"
     takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."
-    what = f"was {_replica_state(trial)} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
+    what = f"was {_STATES[fault.by]} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
     yield f"The {role} {absence.node} {what}.{takeover}"
     if trial.is_follow_up:
         yield "This request came after it was back."
     if is_repeated and not trial.hits_active_replica:
         yield "Two replicas may lead at once."
-
-
-def _replica_state(trial: Trial) -> str:
-    return _STATE_BY_FAULT.get(str(trial.fault.get("kind")), "away")
 
 
 def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:

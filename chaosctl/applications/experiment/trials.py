@@ -1,0 +1,373 @@
+"""The kinds of trials. Each is one table of `[[trials]]`, and its fields are the keys.
+
+The planner builds these tables, a regression test lists them, and each record of a trial keeps its own. So all parts
+of the search ask the same type what a trial does, such as whether it is a race. Users read the docstrings of the kinds
+and of their fields in docs/reference/ and the JSON Schema.
+"""
+
+from typing import ClassVar, Literal, Self
+
+from pydantic import ConfigDict, Field, field_validator, model_validator
+
+from chaosctl.experiment.model import Table, When
+from chaosctl.experiment.values import DurationRange, Range
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status
+from chaosctl.faults.node_faults import Crash, Pause
+
+Race = Literal["twice", "two-users", "together"]
+"""Which second request a race sends: the same one again, the same one from another user, or a different one."""
+
+ITSELF = "itself"
+ANOTHER_USER = "another-user"
+"""The two values of `against` that name no request."""
+
+HoldEnd = Literal["timeout", "compensation", "recovery", "timer"]
+RaceEnd = Literal["lock-expiry", "poll"]
+
+Until = Literal[HoldEnd, RaceEnd, "takeover"]
+"""What a trial waits for while it holds a message (`execution/holds.py` and `execution/failover.py`)."""
+
+Failure = Literal["pause", "crash", "isolation"]
+"""How a replica fails in a failover."""
+
+
+class MessageTrigger(Table):
+    """The message at which a trial injects its fault."""
+
+    model_config = ConfigDict(populate_by_name=True)
+
+    source: str | None = Field(None, alias="from")
+    """The service that sends the message. Default: any sender."""
+    dest: str | None = Field(None, alias="to")
+    """The service that receives the message, or `clients`. Default: any receiver."""
+    message: str = Field(min_length=1)
+    """The label of the message, as reports show it. `*` stands for any text."""
+    nth: int = Field(1, ge=1)
+    """Which of several such messages to wait for."""
+    with_id: bool = False
+    """Counts a message only if its transaction has carried the ID of the request, which leaves out polling."""
+
+    def as_when(self) -> When:
+        """Return the `when` of a fault that waits for this message."""
+        return When.model_validate(dict(self))
+
+
+class TrialTable(Table):
+    """The keys of every trial. Each kind has keys of its own."""
+
+    may_break_something: ClassVar[bool] = True
+    """False if it only makes a message late, without waiting until a program gives up."""
+
+    name: str | None = None
+    """A name by which reports refer to this trial. Default: its kind."""
+    kind: str
+    """What happens to the request."""
+    request: str
+    """The request to send: an operation, or a request of the scenario by its name in reports."""
+    count: int = Field(1, ge=1)
+    """How often chaosctl runs the trial at most. It stops as soon as the trial goes wrong."""
+
+    def injected(self) -> Fault:
+        """Return the fault that the schedule applies for this trial."""
+        raise NotImplementedError
+
+    @property
+    def trigger(self) -> MessageTrigger | None:
+        """The message at which the fault begins, or None if it begins just before the request."""
+        return None
+
+    @property
+    def link(self) -> tuple[str, str]:
+        """The sender and the receiver between which the fault begins, with "" for one that it does not name."""
+        return (self.trigger.source or "", self.trigger.dest or "") if self.trigger else ("", "")
+
+    @property
+    def failed_service(self) -> str:
+        """The service that crashes or has a failover, or ""."""
+        return ""
+
+    @property
+    def held_until(self) -> Until | None:
+        """What its message is held for. None in a plain race, which waits only for the second request."""
+        return None
+
+    @property
+    def rival(self) -> str | None:
+        """The `against` of a trial that sends a second request."""
+        return None
+
+    @property
+    def race(self) -> Race | None:
+        return None if self.rival is None else race_against(self.rival)
+
+    @property
+    def requests(self) -> list[str]:
+        """The names of the requests. A race has two, and holds the first."""
+        if self.rival is None:
+            return [self.request]
+        return [self.request, self.rival if self.race == "together" else self.request]
+
+    @property
+    def is_burst(self) -> bool:
+        """Whether it sends its request many times, so that only the recovery can be judged."""
+        return False
+
+    @property
+    def is_crash(self) -> bool:
+        """Whether it kills a program or a server, as a failover may too."""
+        return isinstance(self.injected(), Crash)
+
+    @property
+    def is_reset(self) -> bool:
+        """Whether it resets connections: that of one message, those of a link, or those of a replica."""
+        return isinstance(self.injected(), Reset)
+
+
+class TrialAtMessage(TrialTable):
+    """A trial whose fault always waits for a message of its request."""
+
+    when: MessageTrigger
+    """The message at which the fault is injected."""
+
+    @property
+    def trigger(self) -> MessageTrigger:
+        return self.when
+
+
+class ResetTrial(TrialAtMessage):
+    """Resets the connection that carries a message, so that the message is lost.
+
+    If that is the answer to a commit, the caller cannot know whether its work is done.
+    """
+
+    kind: Literal["reset"] = "reset"
+    burst: int | None = Field(None, ge=2)
+    """Sends the request again and again, until this many such messages have met a reset. A pool that leaks one
+    connection per error then runs empty. chaosctl checks only that the application recovers, and not its data."""
+
+    def injected(self) -> Fault:
+        return Reset(when=self.when.as_when(), burst=self.burst)
+
+    @property
+    def is_burst(self) -> bool:
+        return self.burst is not None
+
+
+class LinkResetTrial(TrialTable):
+    """Resets every connection that one service uses or opens to another, from just before the request and for a while.
+
+    Both services keep running. This tests a link that the request itself does not use, such as that of a poll.
+    """
+
+    model_config = ConfigDict(populate_by_name=True)
+
+    kind: Literal["link-reset"] = "link-reset"
+    source: str = Field(alias="from")
+    """The service that calls. Of several replicas, only the active one is hit."""
+    dest: str = Field(alias="to")
+    """The service that it calls."""
+    duration: DurationRange
+    """How long the resets go on."""
+
+    @field_validator("duration")
+    @classmethod
+    def _check_duration(cls, duration: Range) -> Range:
+        if duration.low == 0:
+            raise ValueError("must be more than 0.")
+        return duration
+
+    def injected(self) -> Fault:
+        return Reset(source=self.source, dest=self.dest, duration=self.duration)
+
+    @property
+    def link(self) -> tuple[str, str]:
+        return self.source, self.dest
+
+
+class HalfOpenTrial(TrialAtMessage):
+    """Loses a message and its connection without telling the caller, as a firewall does that forgets the connection.
+
+    A program that waits there without a timeout or a keep-alive probe waits for ever.
+    """
+
+    kind: Literal["half-open"] = "half-open"
+
+    def injected(self) -> Fault:
+        return HalfOpen(when=self.when.as_when())
+
+
+class StatusTrial(TrialAtMessage):
+    """Answers an HTTP call or a mail with an error, in place of the service that should get it."""
+
+    kind: Literal["status"] = "status"
+    status: int = Field(503, ge=400, le=599)
+    """The HTTP status to respond with. A mail gets the matching SMTP code."""
+
+    def injected(self) -> Fault:
+        return Status(when=self.when.as_when(), status=self.status)
+
+
+class DelayTrial(TrialAtMessage):
+    """Delays a message by a fixed time, so that a worker can act before it arrives."""
+
+    may_break_something = False
+
+    kind: Literal["delay"] = "delay"
+    amount: DurationRange
+    """The extra time that the message takes."""
+
+    def injected(self) -> Fault:
+        return Delay(when=self.when.as_when(), amount=self.amount)
+
+
+class HoldTrial(TrialAtMessage):
+    """Holds a message back until a timer of the application has fired, and then delivers it.
+
+    chaosctl watches for the effect of that timer, for at most `recovery_timeout`, so you need not know its length.
+    """
+
+    kind: Literal["hold"] = "hold"
+    until: HoldEnd
+    """What must happen first. `timeout`: the caller gives up. `compensation`: it also runs out of retries, and undoes
+    its work. `recovery`: a program ends a prepared branch of a two-phase commit. `timer`: a broker checks back, or a
+    sweeper changes the rows of the request."""
+
+    def injected(self) -> Fault:
+        return held_message(self.when)
+
+    @property
+    def held_until(self) -> Until:
+        return self.until
+
+
+class RaceTrial(TrialAtMessage):
+    """Holds a message of the request back until a second request has ended, or waits for a lock.
+
+    The result must be the same as if the two requests had run one after the other.
+    """
+
+    may_break_something = False
+
+    kind: Literal["race"] = "race"
+    against: str
+    """The second request: the same one again (`itself`), the same one from another user (`another-user`), or the name
+    of a different one, which may be up to two places earlier or later in the scenario."""
+    until: RaceEnd | None = None
+    """Holds the message for longer. With `lock-expiry`, the second request starts only when the lock of the first has
+    expired. With `poll`, the hold lasts until a program has polled the rows of the second request."""
+
+    def injected(self) -> Fault:
+        return held_message(self.when)
+
+    @property
+    def held_until(self) -> Until | None:
+        return self.until
+
+    @property
+    def rival(self) -> str:
+        return self.against
+
+
+class CrashTrial(TrialTable):
+    """Kills a program or a server, and starts it again.
+
+    With a long `restart_after`, this is an outage, in which the other programs must keep trying to reconnect.
+    """
+
+    kind: Literal["crash"] = "crash"
+    when: MessageTrigger | None = None
+    """The message at which the service is killed. If the service sends or receives it, the message is lost. Default:
+    just before the request."""
+    target: str
+    """The service to kill. Of several replicas, it is the one that sends or receives the message, or without `when` the
+    active one."""
+    restart_after: DurationRange
+    """How long the service stays down."""
+
+    def injected(self) -> Fault:
+        when = self.when.as_when() if self.when else None
+        return Crash(when=when, target=self.target, restart_after=self.restart_after)
+
+    @property
+    def trigger(self) -> MessageTrigger | None:
+        return self.when
+
+    @property
+    def failed_service(self) -> str:
+        return self.target
+
+
+class FailoverTrial(TrialAtMessage):
+    """Fails the active replica of a program at one of its messages, until another replica has taken over.
+
+    The old replica then comes back, and must not act on what it knew before.
+    """
+
+    kind: Literal["failover"] = "failover"
+    target: str
+    """The program, which must have `replicas` and send the message in `when`. For a pause, it may also receive it."""
+    by: Failure
+    """How the replica fails. With `isolation`, its connections to the servers that choose the leader are reset."""
+    standby: bool = False
+    """Fails a standby before the request, in place of the active replica, whose message is then only held. This finds a
+    standby that takes an error for a free lease."""
+    against: str | None = None
+    """With `by = "pause"`: a second request, as in a race, which the new leader serves before the old one resumes."""
+
+    @model_validator(mode="after")
+    def _check_keys(self) -> Self:
+        if self.against is not None and self.by != "pause":
+            raise ValueError('`against` needs by = "pause".')
+        is_paused_receiver = self.by == "pause" and self.when.dest == self.target
+        if self.when.source != self.target and not is_paused_receiver:
+            raise ValueError(f'`when` must be a message of the `target`. Write from = "{self.target}" in it.')
+        return self
+
+    def injected(self) -> Fault:
+        """Return the failure of the replica. `execution/failover.py` holds the message, and chooses the moment."""
+        when = self.when.as_when()
+        match self.by:
+            case "pause":
+                return Pause(when=when, target=self.target, until="takeover")
+            case "crash":
+                return Crash(when=when, target=self.target, until="takeover")
+            case "isolation":
+                return Reset(when=when, target=self.target, until="takeover")
+
+    @property
+    def failed_service(self) -> str:
+        return self.target
+
+    @property
+    def held_until(self) -> Until:
+        return "takeover"
+
+    @property
+    def rival(self) -> str | None:
+        return self.against
+
+
+def race_against(rival: str) -> Race:
+    """Return the race for a value of `against`."""
+    with_itself: dict[str, Race] = {ITSELF: "twice", ANOTHER_USER: "two-users"}
+    return with_itself.get(rival, "together")
+
+
+def held_message(when: MessageTrigger) -> Fault:
+    """Return a fault that holds a message until the driver releases it."""
+    return Delay(when=when.as_when(), until="timeout")
+
+
+TRIALS: dict[str, type[TrialTable]] = {
+    "reset": ResetTrial,
+    "link-reset": LinkResetTrial,
+    "half-open": HalfOpenTrial,
+    "status": StatusTrial,
+    "delay": DelayTrial,
+    "hold": HoldTrial,
+    "race": RaceTrial,
+    "crash": CrashTrial,
+    "failover": FailoverTrial,
+}
+"""The class of each `kind`."""
