@@ -17,7 +17,6 @@ from chaosctl.faults.plan import fault_names
 SCRIPT_PATH: KeyPath = ("workload", "script")
 
 LISTS_TO_SHORTEN: tuple[KeyPath, ...] = (
-    ("faults",),
     SCRIPT_PATH,
     ("workload", "stages"),
     ("network", "links"),
@@ -98,13 +97,13 @@ class Reduction:
 
     def remove_parts(self) -> None:
         """Remove entries of lists, and restore defaults."""
-        for path in LISTS_TO_SHORTEN:
+        for path in (*_top_level_tables(self.smallest), *LISTS_TO_SHORTEN):
             if isinstance(_value_at(self.smallest, path), list):
                 self._remove_chunks(path)
         for path in KEYS_TO_RESET:
-            table = _value_at(self.smallest, path[:-1])
-            field = type(table).model_fields[path[-1]]
-            self._try_value(path, field.get_default())
+            if _value_at(self.smallest, path) is not None:
+                table = _value_at(self.smallest, path[:-1])
+                self._try_value(path, type(table).model_fields[path[-1]].get_default())
 
     def shorten(self) -> None:
         """Lower only the duration."""
@@ -220,10 +219,15 @@ class Reduction:
         self.lowered[key] = ValueChange(original, _value_text(value, is_time=is_time))
 
 
+def _top_level_tables(experiment: Experiment) -> list[KeyPath]:
+    """Return the paths of lists such as `[[faults]]`, which say what happens in a run."""
+    return [(key,) for key, value in experiment if isinstance(value, list) and value and isinstance(value[0], Table)]
+
+
 def _value_at(table: Any, path: KeyPath) -> Any:
     """Return the value at a path, or None if a table lacks the key."""
     for step in path:
-        table = table[step] if isinstance(step, int) else getattr(table, step, None)
+        table = table[step] if isinstance(step, int) else dict(table or {}).get(step)
     return table
 
 
