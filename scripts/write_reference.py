@@ -31,6 +31,7 @@ from typer.main import get_command
 
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.applications.experiment.trials import TRIALS, MessageTrigger, TrialTable
 from chaosctl.cli.app import COMMANDS, app
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
@@ -75,6 +76,7 @@ TYPE_NAMES = (
     (model.Latency, "duration or [distribution](network.md#latency)"),
     (model.When, "[trigger](faults.md#when)"),
     (model.Match, "[table](faults.md#match)"),
+    (MessageTrigger, "[message](trials.md#the-message)"),
     (RequestTable, "[request](services.md#a-request-of-a-service)"),
 )
 
@@ -148,6 +150,7 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
     writers: dict[str, Callable[[], Iterable[str]]] = {
         "keys": lambda: [_table(KEY_HEADINGS, map(_key_row, keys(directive)))],
         "fault": lambda: [inspect.getdoc(load_fault(argument)) or ""],
+        "trial": lambda: [inspect.getdoc(TRIALS[argument]) or ""],
         "python": lambda: [f"```python\n{(ROOT / argument).read_text('utf-8')}```"],
         "index": _index,
         "commands": _commands,
@@ -190,6 +193,8 @@ def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[model.Table]:
             table = load_fault(value["kind"])
         elif table is model.Latency:
             table = model.DISTRIBUTIONS[value["distribution"]]
+        elif table is TrialTable:
+            table = TRIALS[value["kind"]]
     return cast("type[model.Table]", table)
 
 

@@ -17,6 +17,7 @@ from chaosctl.cli.entries import (
     Option,
     PatternEntry,
     SystemEntry,
+    TrialEntry,
     Triggers,
     WorkloadEntry,
 )
@@ -76,6 +77,8 @@ def _sections(entry: Entry) -> list[str]:
                 _table_section("keys of every fault", entry.common),
                 _list_section("example", entry.example),
             ]
+        case TrialEntry():
+            sections = [_table_section("keys", entry.keys), _table_section("keys of every trial", entry.common)]
         case CheckEntry():
             sections = [_table_section("levels", entry.levels)]
         case MetricEntry():

@@ -39,6 +39,7 @@ class Kind(StrEnum):
     PATTERNS = "patterns"
     SYSTEMS = "systems"
     FAULTS = "faults"
+    TRIALS = "trials"
     WORKLOADS = "workloads"
     CHECKS = "checks"
     METRICS = "metrics"
@@ -73,7 +74,7 @@ def list_(
     *,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
-    """Show experiments, patterns, systems, faults, workloads, checks and metrics.
+    """Show experiments, patterns, systems, faults, trials, workloads, checks and metrics.
 
     KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other word, such as XA or
     脑裂, searches the experiments.

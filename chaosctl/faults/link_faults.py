@@ -13,7 +13,7 @@ from typing import Any, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import Latency, Match, Race, Until, When
+from chaosctl.experiment.model import Latency, Match, When
 from chaosctl.experiment.targets import Target, TargetField, target_names
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
@@ -38,10 +38,6 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_BURST_NS = 10 * NS_PER_S
 """A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
-
-RACE_DELAY_S = 0.001
-"""In a *race*, a message is held while a second request overtakes it. The driver decides for how long. This delay
-only separates the held message from those before it."""
 
 _LinkFilter = Callable[[str, str], bool]
 
@@ -219,15 +215,6 @@ class Delay(LinkFault):
     """The extra time that each message takes."""
     latency: Latency | None = None
     """Draws the extra time from a distribution, in place of `amount`."""
-    race: Race | None = None
-    """In a trial: holds the message until a second request has ended or waits for a lock. The second request is the
-    same one again (`twice`), the same one from another user (`two-users`), or a different one (`together`)."""
-    other_request: str | None = Field(None, alias="with")
-    """The second request for `race = "together"`. It may be up to two places earlier or later in the scenario. Default:
-    one that the scenario sends at the same time."""
-    until: When | Until | None = None  # type: ignore[assignment]  # Only a delay can wait for these.
-    """Ends the delay at a message, event or point. In a trial, a word such as `timeout` holds the message until that
-    has happened."""
 
     @model_validator(mode="after")
     def _check_amount(self) -> Self:
@@ -235,14 +222,10 @@ class Delay(LinkFault):
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
         if self.holds_messages() and self.duration is None and self.until is None:
             raise ValueError('needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.')
-        if isinstance(self.until, str) and bool(self.race) != (self.until in ("lock-expiry", "poll")):
-            problem = "cannot have `race`" if self.race else 'needs a second request, such as race = "twice"'
-            raise ValueError(f'until = "{self.until}" {problem}.')
         return self
 
     def holds_messages(self) -> bool:
-        is_timed = self.amount is not None or self.latency is not None
-        return not (is_timed or self.race or isinstance(self.until, str))
+        return self.amount is None and self.latency is None
 
     def impose(self, effect: Effect) -> None:
         if self.holds_messages():
@@ -251,8 +234,6 @@ class Delay(LinkFault):
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
-        else:
-            effect.delay = ConstantSampler(RACE_DELAY_S)
 
 
 class Loss(LinkFault):
@@ -304,9 +285,6 @@ class Reset(LinkFault):
     burst: int | None = Field(None, ge=2)
     """Limits the fault to this many resets per link, within 10 s, at messages that belong to requests. New connections
     succeed in between, so a pool that leaks one connection per error runs empty."""
-    until: When | Literal["takeover"] | None = None  # type: ignore[assignment]  # Of these faults, only a reset can.
-    """Ends at a message, event or point. In a trial, `takeover` cuts off the replica that sends the message in `when`,
-    until another one takes over."""
 
     def extra_requests(self) -> int:
         return self.burst or 0
@@ -320,7 +298,6 @@ class Reset(LinkFault):
     def impose(self, effect: Effect) -> None:
         """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
-        effect.resets_idle = self.is_failover()
         if self.burst is not None:
             _widen_to_burst(effect, self.burst)
         matches_link = effect.matches

@@ -14,7 +14,6 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator, model_validator
 
-from chaosctl.experiment.model import Race
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text, parse_duration
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.fault import Fault
@@ -69,8 +68,8 @@ class Crash(NodeFault):
     restart_after: DurationRange | None = None
     """How long the node stays down. Default: until the fault ends."""
     until: Literal["takeover"] | None = None
-    """Keeps the node down until another one takes over. It works in a trial of `explore`, and in a `stepwise` run with
-    `target = "leader"`. In such a run, the node stays down for `duration` after the takeover."""
+    """Keeps the node down until another one takes over. It works in a `stepwise` run with `target = "leader"`. The
+    node stays down for `duration` after the takeover."""
     disk: DiskAfterCrash = "keep"
     """What the node's disk loses: unsynced writes (`lose-unsynced`), also the last synced ones (`lose-tail`), or
     everything (`wipe`). With `keep`, only a pattern loses its unsynced writes."""
@@ -141,13 +140,8 @@ class Pause(NodeFault):
 
     kind: Literal["pause"] = "pause"
     until: Literal["takeover"] | None = None
-    """Keeps the node paused until another one takes over. This needs a trial, or `stepwise` with `target = "leader"`,
-    where `duration` then counts from the takeover."""
-    race: Race | None = None
-    """In a trial with `until`: sends a second request to the new leader before the old one resumes, as for a
-    `delay`."""
-    other_request: str | None = Field(None, alias="with")
-    """The second request for `race = "together"`."""
+    """Keeps the node paused until another one takes over. This needs `stepwise` with `target = "leader"`, where
+    `duration` then counts from the takeover."""
     head_start: Duration = 0.0
     """Also isolates the nodes, and resumes them this long before the isolation ends. An old leader then serves its
     clients before it can hear of the new leader."""

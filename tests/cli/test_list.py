@@ -56,7 +56,7 @@ def test_a_level_and_a_check_of_one_pattern_have_a_page(name, word):
     assert word in run_list("checks", name).stdout
 
 
-@pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "checks", "metrics"])
+@pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "trials", "checks", "metrics"])
 def test_every_name_has_a_description(kind):
     for row in list_entries(kind):
         assert len(row["text"]) >= MIN_DESCRIPTION_CHARS, row["name"]
@@ -68,7 +68,7 @@ def test_overview_fits_one_page():
     assert max(map(len, lines)) <= TERMINAL_WIDTH
 
 
-@pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "checks", "metrics"])
+@pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "trials", "checks", "metrics"])
 def test_piped_lines_are_not_truncated(kind):
     rows = list_entries(kind)
     lines = run_list(kind).stdout.splitlines()

@@ -157,7 +157,7 @@ def test_reordering_delays_by_at_least_half_a_window() -> None:
 def test_a_race_is_logged_for_as_long_as_it_holds_its_message() -> None:
     run = FakeRun()
     run.control.has_labels = True
-    planned = run.schedule.add(load_table("delay", race="twice", when={"message": "COMMIT"}))
+    planned = run.schedule.add(load_table("delay", amount="1ms", when={"message": "COMMIT"}))
     planned.hold = trio.Event().wait
 
     run.at(1).schedule.saw_labelled(LabelledMessage(id=1, time_ns=NS_PER_S, source="n1", dest="n2", label="COMMIT"))

@@ -10,7 +10,6 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
@@ -22,24 +21,19 @@ from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.trial import TrialRunner, may_be_healthy
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
-from chaosctl.applications.experiment.fault_keys import from_fault
 from chaosctl.applications.experiment.trials import (
     TrialTable,
 )
 from chaosctl.applications.oracle.next_step import Done, next_step
-from chaosctl.applications.records.encoding import to_plain
 from chaosctl.applications.records.trials import (
     ResetTried,
     Trial,
     TrialEnded,
-    TrialEvent,
     WarmedUp,
     WarmUp,
 )
 from chaosctl.applications.reference.behavior import ReferenceBehavior
-from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.node.messages import RUNNER
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.application import Application
 
@@ -80,6 +74,8 @@ class Trials:
     client: TrialClient
     schedule: Schedule
     recovery: Recovery
+    listed: dict[str, TrialTable]
+    """The trials of the file, by name."""
     queue: TrialQueue | None
 
     async def run(self) -> None:
@@ -88,13 +84,12 @@ class Trials:
             if self.queue:
                 await self._serve(self.queue)
 
-            faults = self.application.experiment.faults
-            for name, fault in zip(fault_names(faults), faults, strict=True):
+            for name, fault in self.listed.items():
                 if self._health.is_broken:
                     why = "the application did not recover from an earlier fault"
                     self.application.journal.event(NotTried, fault=name, why=why)
                 else:
-                    await self._repeat(name, from_fault(fault), set())
+                    await self._repeat(name, fault, set())
 
     async def _warm_up(self, harness: Harness) -> None:
         """Get to know the application, and build the parts that run its trials."""
@@ -164,7 +159,7 @@ class Trials:
         return trial
 
     def _record(self, trial: Trial) -> None:
-        self._log(TrialEnded, trial)
+        self.application.journal.event(TrialEnded, trial=trial)
         self._reference.trials.append(trial)
 
     def _looks_wrong(self, trial: Trial) -> bool:
@@ -182,13 +177,7 @@ class Trials:
             return
         self._say("resetting a connection, to get a stack trace")
         planned = Trial(name=f"stack trace for {confirmed.name}", fault=reset)
-        self._log(ResetTried, await self._runner.reset_for_stacks(planned))
-
-    def _log(self, event: type[TrialEvent], trial: Trial) -> None:
-        journal, fields = self.application.journal, {"trial": to_plain(trial)}
-        journal.record(
-            EventRow(time=journal.now_ns(), node=RUNNER, role=RUNNER, event=event.event_name(), fields=fields)
-        )
+        self.application.journal.event(ResetTried, trial=await self._runner.reset_for_stacks(planned))
 
     def _say(self, activity: str) -> None:
         if self.queue:

@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.replicas import Replicas
+from chaosctl.applications.experiment.faults import HeldMessage
 from chaosctl.applications.experiment.trials import (
     FailoverTrial,
-    held_message,
 )
 from chaosctl.applications.records.trials import (
     Absence,
@@ -67,7 +67,7 @@ class Failover:
         if self.trial.active_failure == "crash":
             self._failure = self._add(self.fault.injected())
             return self._failure
-        return self._add(held_message(self.fault.when))
+        return self._add(HeldMessage(when=self.fault.when.as_when()))
 
     def entry_for(self, program: str) -> int:
         """Return the number of a replica that can take the request. The scheduler may run inside the API."""

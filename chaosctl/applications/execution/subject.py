@@ -2,7 +2,10 @@
 
 from typing import TYPE_CHECKING
 
+from chaosctl.applications.experiment.model import TrialExperiment
+from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.services.deployment.subject import ApplicationSubject
+from chaosctl.support.errors import MissingRequirement
 
 if TYPE_CHECKING:
     from chaosctl.services.deployment.deployment import ServiceDeployment
@@ -11,11 +14,14 @@ if TYPE_CHECKING:
 class TrialSubject(ApplicationSubject):
     """Services that get one request at a time, whose changes the oracle judges."""
 
+    experiment: TrialExperiment
     needs_control_run = False
 
-    @property
-    def can_skip_faults(self) -> bool:
-        return False
+    def check_machine(self) -> None:
+        for trial in self.experiment.trials:
+            if why := why_not_on_this_system(trial.injected().kind):
+                raise MissingRequirement(f"The trial {trial.kind} cannot run here: {why}.")
+        super().check_machine()
 
     def choose_deployment(self) -> "type[ServiceDeployment]":
         from chaosctl.applications.execution.deployment import TrialDeployment  # noqa: PLC0415 - needs Unix.

@@ -2,14 +2,15 @@
 
 from chaosctl.applications.experiment.model import TrialExperiment
 from chaosctl.applications.experiment.trial_file import find_application, with_application
+from chaosctl.applications.experiment.trials import FailoverTrial, LinkResetTrial, TrialTable
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.faults import reject_beside_takeover
+from chaosctl.experiment.validation.faults import check_when
+from chaosctl.experiment.validation.scope import Selection
 from chaosctl.experiment.values import TomlTable
-from chaosctl.services.experiment.application_model import require_application
+from chaosctl.services.experiment.application_model import APPLICATION_WORKLOAD, require_application
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.experiment.validation.application import ApplicationScope
 from chaosctl.services.experiment.validation.scope import NEEDS_LABELS
@@ -38,49 +39,52 @@ class TrialScope(ApplicationScope[TrialExperiment]):
                 diagnostics.inherited_places["system", "services", name, "settings", key] = place
         return with_application(data, file)
 
+    @classmethod
+    def expand(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        if data.pop("faults", None) is not None:
+            problem = (
+                "a file of trials has no faults of its own. Write [[trials]]; `chaosctl list trials` has the kinds."
+            )
+            diagnostics.add(("faults",), problem, at_key=True)
+        super().expand(data, catalogue, diagnostics)
+
+    @classmethod
+    def select(cls, data: TomlTable, catalogue: Catalogue) -> Selection:  # noqa: ARG003 - there is no choice.
+        return Selection(APPLICATION_WORKLOAD, {})
+
     def check_subject(self) -> None:
         super().check_subject()
         services = self.experiment.system.services
         if len(services) > 1 and transport_of(self.experiment) == "packets":
             name = next(name for name, service in services.items() if service.network)
             self.diagnostics.add(("system", "services", name, "network"), f"following one request {NEEDS_LABELS}")
-        workload = self.experiment.workload
-        for key, is_given in (("stages", workload.stages), ("arrivals", workload.arrivals != "even")):
-            if is_given:
-                self.diagnostics.add(("workload", key), "has no effect, because clients send only trials.", at_key=True)
+        trials = self.experiment.trials
+        for number, trial in enumerate(trials):
+            path: KeyPath = ("trials", number)
+            if trial.name is not None and any(other.name == trial.name for other in trials[:number]):
+                self.diagnostics.add((*path, "name"), f'two trials have the name "{trial.name}".')
+            # A table with an error may lack any value.
+            if not self.diagnostics.has_error_at(*path):
+                self._check_requests(trial, path)
+                self._check_services(trial, path)
+                self.check_fault(trial.injected(), path)
 
-    def _check_stepwise(self) -> None:
-        """Accept all: trials run one at a time too, but have rules of their own."""
+    def _check_requests(self, trial: TrialTable, path: KeyPath) -> None:
+        self.check_operation(trial.request, (*path, "request"))
+        if trial.rival == trial.request:
+            self.diagnostics.add((*path, "against"), 'names its own `request`. Write "itself" or "another-user".')
+        elif trial.race == "together":
+            self.check_operation(trial.requests[1], (*path, "against"))
 
-    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
-        super().check_fault(fault, path)
-        self._check_trial(fault, path)
-        self._check_failover(fault, path)
-
-    def _check_trial(self, fault: FaultTable, path: KeyPath) -> None:
-        holds = [key for key in ("race", "until") if isinstance(getattr(fault, key, None), str)]
-        if getattr(fault, "other_request", None) and getattr(fault, "race", None) != "together":
-            self.diagnostics.add(path, '`with` needs race = "together".', at_key=True)
-        has_schedule = fault.at or fault.every or fault.after
-        if not fault.request or not (fault.when or fault.length()) or has_schedule:
-            problem = "a trial needs `request`, and `when` or `duration`. It cannot have `at`, `every` or `after`."
-            self.diagnostics.add(path, problem, at_key=True)
-        elif holds and not (fault.is_failover() or fault.selects_only_its_trigger()):
-            problem = "needs the message to hold in `when`, and no other selection or time."
-            self.diagnostics.add((*path, holds[0]), problem)
-        else:
-            self.check_operation(fault.request, (*path, "request"))
-
-    def _check_failover(self, fault: FaultTable, path: KeyPath) -> None:
-        if fault.standby and not fault.is_failover():
-            self.diagnostics.add((*path, "standby"), 'needs until = "takeover".', at_key=True)
-        if not fault.is_failover():
-            return
-        system, when = self.experiment.system, fault.when
-        target = str(fault.target)
-        is_aimed = when and when.message and (when.source == target or (fault.kind == "pause" and when.dest == target))
-        if not is_aimed or fault.kind == "partition":
-            self.diagnostics.add((*path, "until"), "needs a `target`, and in `when` a `message` that is `from` it.")
-        elif len(system.replicas().get(target, ())) < 2 or system.services[target].kind:
-            self.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")
-        reject_beside_takeover(self, fault, path, ("duration", "restart_after", "burst", "message"))
+    def _check_services(self, trial: TrialTable, path: KeyPath) -> None:
+        if trial.trigger:
+            check_when(self, trial.trigger.as_when(), (*path, "when"))
+        if isinstance(trial, LinkResetTrial):
+            self._check_node_or_role(trial.source, (*path, "from"), "service", ())
+            self._check_node_or_role(trial.dest, (*path, "to"), "service", ())
+        if trial.failed_service:
+            self._check_node_or_role(trial.failed_service, (*path, "target"), "service", ())
+        if isinstance(trial, FailoverTrial) and not self.diagnostics.has_error_at(*path, "target"):
+            system = self.experiment.system
+            if len(system.replicas().get(trial.target, ())) < 2 or system.services[trial.target].kind:
+                self.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")

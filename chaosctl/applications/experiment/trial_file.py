@@ -1,12 +1,12 @@
 """Writes and reads the experiment files with which `chaosctl explore` reports a bug in an application.
 
 `explore` sends single requests to the user's programs, and injects a fault at one message of each request.
-A file of trials names the application, and lists only the faults:
+A file of trials names the application, and lists only the trials:
 
     application = "shop.toml"
 
-    [[faults]]
-    kind = "crash"
+    [[trials]]
+    kind = "reset"
     request = "order"
     when = { message = "COMMIT" }
 
@@ -17,8 +17,10 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
+from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
@@ -32,7 +34,7 @@ from chaosctl.support.text import safe_name
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle", GENERATED)
 """The keys that come from the application's file."""
 
-INHERITED_WORKLOAD_KEYS = ("timeout", "scenario", "folder")
+INHERITED_WORKLOAD_KEYS = ("kind", "timeout", "scenario", "folder")
 
 INHERITED_EXPECT_KEYS = tuple(key for key in ApplicationExpect.model_fields if key not in ServiceExpect.model_fields)
 
@@ -44,13 +46,13 @@ RECOVERY_TIMEOUT = "30s"
 
 
 def trial_file(
-    name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, description: str = ""
+    name: str, application: str, overrides: Sequence[str], trial: TrialTable | None, description: str = ""
 ) -> str:
     """Return the text of a file with at most one trial."""
     keys = {"name": safe_name(name), "description": description, "application": application, "set": list(overrides)}
     lines = toml_assignments({key: value for key, value in keys.items() if value})
-    if fault is not None:
-        lines += ["", "[[faults]]", *toml_assignments(fault)]
+    if trial is not None:
+        lines += ["", "[[trials]]", *toml_assignments(as_written(trial))]
     return "\n".join(lines) + "\n"
 
 
@@ -92,10 +94,8 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     inherited: TomlTable = {"recovery_timeout": RECOVERY_TIMEOUT} | _only(application, INHERITED_TOP_LEVEL_KEYS)
     inherited["expect"] = _only(application.get("expect", {}), INHERITED_EXPECT_KEYS)
     workload = _only(application.get("workload", {}), INHERITED_WORKLOAD_KEYS)
-    inherited["workload"] = {"rate": 0, "timeout": CLIENT_TIMEOUT} | workload  # Clients send only what trials need.
-    # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.
-    # The empty list keeps a file without a trial from getting the default faults.
-    inherited |= {"trials": True, "stepwise": True, "grace": "0s", "faults": []}
+    inherited["workload"] = {"timeout": CLIENT_TIMEOUT} | workload
+    inherited["trials"] = []  # Without `application`, only this key marks a file of trials.
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}
     return _merge(inherited, own)

@@ -5,15 +5,18 @@ of the search ask the same type what a trial does, such as whether it is a race.
 and of their fields in docs/reference/ and the JSON Schema.
 """
 
+from collections.abc import Mapping
 from typing import ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
-from chaosctl.experiment.model import Table, When
+from chaosctl.applications.experiment.faults import HeldMessage, Isolation
+from chaosctl.experiment.model import Table, TableWithKinds, When
 from chaosctl.experiment.values import DurationRange, Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status
 from chaosctl.faults.node_faults import Crash, Pause
+from chaosctl.services.traffic.labels import asked_label
 
 Race = Literal["twice", "two-users", "together"]
 """Which second request a race sends: the same one again, the same one from another user, or a different one."""
@@ -53,20 +56,26 @@ class MessageTrigger(Table):
         return When.model_validate(dict(self))
 
 
-class TrialTable(Table):
+class TrialTable(TableWithKinds):
     """The keys of every trial. Each kind has keys of its own."""
 
+    noun = "trial"
     may_break_something: ClassVar[bool] = True
     """False if it only makes a message late, without waiting until a program gives up."""
 
     name: str | None = None
-    """A name by which reports refer to this trial. Default: its kind."""
+    """A name by which reports refer to this trial. Default: the kind of fault that it injects, such as `delay` for a
+    race."""
     kind: str
     """What happens to the request."""
     request: str
     """The request to send: an operation, or a request of the scenario by its name in reports."""
     count: int = Field(1, ge=1)
     """How often chaosctl runs the trial at most. It stops as soon as the trial goes wrong."""
+
+    @classmethod
+    def kinds(cls) -> Mapping[str, type[Table]]:
+        return TRIALS
 
     def injected(self) -> Fault:
         """Return the fault that the schedule applies for this trial."""
@@ -233,8 +242,14 @@ class HoldTrial(TrialAtMessage):
     its work. `recovery`: a program ends a prepared branch of a two-phase commit. `timer`: a broker checks back, or a
     sweeper changes the rows of the request."""
 
+    @model_validator(mode="after")
+    def _check_until(self) -> Self:
+        if self.until == "compensation" and asked_label(self.when.message) != self.when.message:
+            raise ValueError('only a call has retries to hold. For an answer, write until = "timeout".')
+        return self
+
     def injected(self) -> Fault:
-        return held_message(self.when)
+        return HeldMessage(when=self.when.as_when())
 
     @property
     def held_until(self) -> Until:
@@ -258,7 +273,7 @@ class RaceTrial(TrialAtMessage):
     expired. With `poll`, the hold lasts until a program has polled the rows of the second request."""
 
     def injected(self) -> Fault:
-        return held_message(self.when)
+        return HeldMessage(when=self.when.as_when())
 
     @property
     def held_until(self) -> Until | None:
@@ -279,7 +294,7 @@ class CrashTrial(TrialTable):
     when: MessageTrigger | None = None
     """The message at which the service is killed. If the service sends or receives it, the message is lost. Default:
     just before the request."""
-    target: str
+    target: str = Field(min_length=1)
     """The service to kill. Of several replicas, it is the one that sends or receives the message, or without `when` the
     active one."""
     restart_after: DurationRange
@@ -305,7 +320,7 @@ class FailoverTrial(TrialAtMessage):
     """
 
     kind: Literal["failover"] = "failover"
-    target: str
+    target: str = Field(min_length=1)
     """The program, which must have `replicas` and send the message in `when`. For a pause, it may also receive it."""
     by: Failure
     """How the replica fails. With `isolation`, its connections to the servers that choose the leader are reset."""
@@ -333,7 +348,7 @@ class FailoverTrial(TrialAtMessage):
             case "crash":
                 return Crash(when=when, target=self.target, until="takeover")
             case "isolation":
-                return Reset(when=when, target=self.target, until="takeover")
+                return Isolation(when=when, target=self.target)
 
     @property
     def failed_service(self) -> str:
@@ -352,11 +367,6 @@ def race_against(rival: str) -> Race:
     """Return the race for a value of `against`."""
     with_itself: dict[str, Race] = {ITSELF: "twice", ANOTHER_USER: "two-users"}
     return with_itself.get(rival, "together")
-
-
-def held_message(when: MessageTrigger) -> Fault:
-    """Return a fault that holds a message until the driver releases it."""
-    return Delay(when=when.as_when(), until="timeout")
 
 
 TRIALS: dict[str, type[TrialTable]] = {

@@ -9,4 +9,5 @@ come from the application, so they pass through `printable` before they reach a 
     ci.py               JUnit's test cases, and GitHub's annotations and summary
     result.py           offers these formats to `chaosctl report`
     first_trial.py      chooses the trial to draw for a single run, such as a regression test
+    trials_text.py      lists the trials of a file, for `chaosctl validate`
 """

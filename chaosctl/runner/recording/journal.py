@@ -18,6 +18,7 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.runtime import Runtime
 
@@ -92,7 +93,7 @@ class Journal:
         event = kind(*args, **fields)
         name = event.event_name()
         given_fields = {key: value for key, value in fields.items() if key != "node" and value is not None}
-        row_fields = msgspec.to_builtins(given_fields)
+        row_fields = msgspec.to_builtins(given_fields, enc_hook=as_written)  # A field may hold a table of the file.
         if isinstance(event, Problem):
             self.problems[event.node, name] += 1
             if self.problems[event.node, name] > MAX_RECORDED_PROBLEMS:

@@ -33,7 +33,7 @@ application = "compose.toml"
 settle = "1s"
 workload.timeout = "20s"
 
-[[faults]]
+[[trials]]
 request = "order"
 kind = "reset"
 when = { from = "db", to = "api", message = "answer to COMMIT (WRITES)", with_id = true }

@@ -46,7 +46,7 @@ api = {{ start = [PROGRAM, "api", "{{port:80}}"], ready = "http://{{listen:80}}/
 """
     trial = f"""name = "damages"
 application = "shop.toml"
-[[faults]]
+[[trials]]
 request = "POST /buy/*"
 kind = "reset"
 when = {{ from = "api", to = "db", message = "{"EXISTS hold:*" if kind == "redis" else "INSERT orders"}" }}

@@ -122,11 +122,11 @@ def test_an_unknown_protocol_is_named_and_prevents_no_pass():
 def test_a_held_message_waits_for_a_slow_second_request():
     Path("race.toml").write_text(f"""name = "race"
 application = "{write_shop("slow-race")}"
-[[faults]]
+[[trials]]
 request = "order"
-kind = "delay"
+kind = "race"
 when = {{ from = "api", to = "bank", message = "POST /o-*" }}
-race = "twice"
+against = "itself"
 """)
     process = run_chaosctl("run", "race.toml", "--json")
     assert process.returncode == ExitCode.REGRESSED, process.stderr or process.stdout
@@ -164,7 +164,7 @@ def test_a_regression_test_passes_after_the_fix():
     assert run_chaosctl("run", regression_test).returncode == ExitCode.PASSED
 
     # If the application no longer sends the message that the fault aims at, the test must not pass.
-    outdated = run_chaosctl("run", regression_test, "--json", "--set=faults[0].when.message=GET /gone")
+    outdated = run_chaosctl("run", regression_test, "--json", "--set=trials[0].when.message=GET /gone")
     assert outdated.returncode == ExitCode.UNKNOWN
     assert "none matched" in outdated.stdout
 

@@ -21,9 +21,9 @@ def _example():
     copy_example("leader")
 
 
-def failover(kind, label="SELECT fence", **keys):
+def failover(by, label="SELECT fence", **keys):
     when = {"from": "scheduler", "to": "db", "message": label}
-    return {"request": "subscribe", "kind": kind, "target": "scheduler", "until": "takeover", "when": when, **keys}
+    return {"request": "subscribe", "kind": "failover", "target": "scheduler", "by": by, "when": when, **keys}
 
 
 def test_a_stale_leader_is_found_and_a_fencing_token_passes():
@@ -37,7 +37,7 @@ def rewrite(old, new):
     Path("billing.py").write_text(source.replace(old, new))
 
 
-OVERTAKEN = failover("pause", "BEGIN", race="two-users")
+OVERTAKEN = failover("pause", "BEGIN", against="another-user")
 
 
 def test_a_stale_leader_is_found_although_the_server_ends_idle_transactions():
@@ -58,13 +58,13 @@ def test_a_stale_leader_that_only_overwrites_newer_data_is_found():
 
 
 def test_a_standby_that_takes_an_error_for_a_free_lease_is_found_and_its_fix_passes():
-    assert TWO_INVOICES in run_trial("fails-open", failover("reset", standby=True), ExitCode.REGRESSED)
-    run_trial("fixed", failover("reset", standby=True), ExitCode.PASSED)
+    assert TWO_INVOICES in run_trial("fails-open", failover("isolation", standby=True), ExitCode.REGRESSED)
+    run_trial("fixed", failover("isolation", standby=True), ExitCode.PASSED)
 
 
-@pytest.mark.parametrize("kind", ["reset", "crash"])
-def test_the_token_of_a_new_leader_is_no_finding(kind):
-    run_trial("fixed", failover(kind), ExitCode.PASSED)
+@pytest.mark.parametrize("by", ["isolation", "crash"])
+def test_the_token_of_a_new_leader_is_no_finding(by):
+    run_trial("fixed", failover(by), ExitCode.PASSED)
 
 
 def test_a_lease_that_is_not_outlasted_is_named_with_its_length():

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.experiment.fault_keys import as_fault_keys
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.test_explore_application import run_chaosctl
@@ -20,13 +20,14 @@ EXAMPLES = Path(__file__).parents[3] / "examples"
 
 
 def hold(request, source, dest, label, **keys):
-    return {"request": request, "kind": "delay", "when": {"from": source, "to": dest, "message": label}, **keys}
+    kind = "race" if "against" in keys else "hold"
+    return {"request": request, "kind": kind, "when": {"from": source, "to": dest, "message": label}, **keys}
 
 
 LATE_TRY = hold("POST /orders", "orders", "wallet", "POST /try", until="compensation")
 LATE_CONFIRM = hold("POST /orders", "orders", "wallet", "POST /confirm", until="timeout")
-LATE_WRITE = hold("POST /deposit", "api", "db", "UPDATE accounts", until="lock-expiry", race="twice")
-LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", race="two-users")
+LATE_WRITE = hold("POST /deposit", "api", "db", "UPDATE accounts", until="lock-expiry", against="itself")
+LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", against="another-user")
 LATE_DEBIT = hold("POST /topups", "bank", "db", "UPDATE accounts", until="timer")
 
 DAMAGE = {"empty-rollback": ".available", "hanging-try": 'stays "tried"', "double-confirm": "wallet.frozen"}
@@ -40,13 +41,13 @@ def copy_example(name):
 def run_trial(application, fault, exit_code, *settings):
     """Run one trial, which the default plan must have, and return the output on one line."""
     lines = [f'name = "{application}"', f'application = "{application}.toml"', f"set = {toml_text(list(settings))}"]
-    lines += ["[[faults]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
+    lines += ["[[trials]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
     Path("trial.toml").write_text("\n".join(lines))
     process = run_chaosctl("run", "trial.toml")
     assert process.returncode == exit_code, process.stdout + process.stderr
 
     reference, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
-    planned = [as_fault_keys(trial.fault) for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
+    planned = [as_written(trial.fault) for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
     for each in planned:
         each.get("when", {}).pop("with_id", None)
     assert fault in planned
@@ -95,7 +96,7 @@ def test_a_fencing_token_that_another_program_keeps_passes():
     shutil.copy(Path(__file__).with_name("planted_storage.py"), ".")
     program = '{ start = ["python3", "planted_storage.py", "{port:8080}"%s], ready = "http://{listen:8080}/"%s }'
     api, storage = program % (', "http://{storage:8080}"', ", entry = true"), program % ("", "")
-    fault = LATE_WRITE | hold("POST /deposit", "api", "storage", "POST /write")
+    fault = LATE_WRITE | {"when": {"from": "api", "to": "storage", "message": "POST /write"}}
     settings = f"system.services.api={api}", f"system.services.storage={storage}"
     assert "accounts.balance" in run_trial("expired-lock", fault, ExitCode.REGRESSED, *settings)
     run_trial("fixed", fault, ExitCode.PASSED, *settings)
@@ -119,7 +120,7 @@ def test_a_lock_that_lasts_too_long_is_named_with_its_length():
 
 
 def test_an_amount_that_is_frozen_for_a_while_is_no_lock():
-    race = hold("POST /deposit", "api", "db", "UPDATE accounts", race="twice")
+    race = hold("POST /deposit", "api", "db", "UPDATE accounts", against="itself")
     run_trial("expired-lock", race, ExitCode.REGRESSED, plant_lock("frozen"))
     reference, _ = judge_trials(read_run(Path("results/expired-lock/latest").resolve()).recording, [])
     assert not reference.warm_up.request("POST /deposit").lock
@@ -232,6 +233,6 @@ NOTICES = "{notices:80}"
 @pytest.mark.parametrize("message", [("worker", "notices", "POST /jobs/*"), ("notices", "db", "INSERT notices")])
 def test_a_race_that_outlasts_a_timeout_does_not_fail_for_the_count_of_tries(message):
     plant_jobs(NOTICES)
-    race = hold("POST /jobs/*", *message, race="twice")
+    race = hold("POST /jobs/*", *message, against="itself")
     settings = "expect.ignore=[]", "expect.deadline=20s", "system.services.api.entry=true"
     assert 'ignore = ["jobs.tries"]' in run_trial("jobs", race, ExitCode.UNKNOWN, *settings)

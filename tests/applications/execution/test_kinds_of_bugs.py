@@ -134,7 +134,7 @@ def test_reversed_transfer_between_equal_rows_with_random_keys_does_not_pass(bug
     require("postgresql")
     write_application(Kind("", "POST create/1$$; POST create/2$$; POST wire/1$$/2$$", ""), bug=bug)
     when = '{ from = "api", to = "db", message = "UPDATE things" }'
-    fault = f'[[faults]]\nrequest = "POST /wire/*/*"\nkind = "reset"\nwhen = {when}'
+    fault = f'[[trials]]\nrequest = "POST /wire/*/*"\nkind = "reset"\nwhen = {when}'
     Path("wire.toml").write_text(f'name = "wire"\napplication = "bugs.toml"\n{fault}')
     result = api.run("wire.toml")
     assert result.verdict == ("unknown" if bug else "pass"), result

@@ -13,12 +13,12 @@ from tests.services.requests.test_application import EXAMPLES
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
 
-LOST_ANSWER = """[[faults]]
+LOST_ANSWER = """[[trials]]
 request = "POST /trips"
 kind = "reset"
 when = { from = "payments", to = "trips", message = "answer to POST /charge" }
 """
-CRASH = """[[faults]]
+CRASH = """[[trials]]
 request = "POST /trips"
 kind = "crash"
 target = "trips"
@@ -32,13 +32,13 @@ room = { sql = "SELECT trip FROM bookings WHERE status = 'booked'" }
 """
 
 
-def run_saga(name, faults, expect=""):
+def run_saga(name, trials, expect=""):
     """Return the exit code, and the report in one line."""
     require("postgresql")
     for source in (EXAMPLES / "saga").glob("*.*"):
         text = source.read_text().replace('"python3"', json.dumps(sys.executable))
         Path(source.name).write_text(text + expect if source.stem == name else text)
-    Path("trials.toml").write_text(f'name = "trials"\napplication = "{name}.toml"\n{faults}')
+    Path("trials.toml").write_text(f'name = "trials"\napplication = "{name}.toml"\n{trials}')
     process = run_chaosctl("run", "trials.toml")
     return process.returncode, " ".join(process.stdout.split())
 

@@ -22,7 +22,7 @@ SLOW_PREPARE = "hold until recovery", "savings", "XA PREPARE (UPDATE accounts)"
 
 FAULTS = {
     "crash of api": 'kind = "crash"\ntarget = "api"\nrestart_after = "10ms"',
-    "hold until recovery": 'kind = "delay"\nuntil = "recovery"',
+    "hold until recovery": 'kind = "hold"\nuntil = "recovery"',
 }
 
 
@@ -34,7 +34,7 @@ def run_trials(folder, name, *trials, change=("", "")):
         (folder / source.name).write_text(text.replace(*change))
     text = f'name = "trials"\napplication = "{name}.toml"\n'
     for fault, server, label in trials:
-        text += f'[[faults]]\nrequest = "POST /transfers"\n{FAULTS[fault]}\n'
+        text += f'[[trials]]\nrequest = "POST /transfers"\n{FAULTS[fault]}\n'
         text += f'when = {{ from = "api", to = "{server}", message = "{label}" }}\n'
     (folder / "trials.toml").write_text(text)
     plan = load_plan(folder / "trials.toml", seed=1, overrides=["recovery_timeout=12s"], simulate=False)

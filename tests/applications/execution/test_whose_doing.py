@@ -20,7 +20,6 @@ pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeou
 REMINDERS = with_program(
     Path(__file__).with_name("planted_reminders.py"),
     """name = "reminders"
-trials = true
 settle = "1s"
 workload.scenario = [PROGRAM, "scenario", "{url}"]
 system.environment.STORE = "{store:6379}"
@@ -34,11 +33,11 @@ api = { start = [PROGRAM, "api", "{port:80}"], ready = "http://{listen:80}/" }
 RESET = 'kind = "reset"'
 
 
-def run(habit, faults, *overrides):
+def run(habit, trials, *overrides):
     """Return the recording of a run that passes, with each fault at a worker's result."""
     require("redis")
     where = 'request = "POST /*"\nwhen = { from = "worker", to = "store", message = "SET sent:*" }'
-    Path("reminders.toml").write_text(REMINDERS + "".join(f"[[faults]]\n{where}\n{each}\n" for each in faults))
+    Path("reminders.toml").write_text(REMINDERS + "".join(f"[[trials]]\n{where}\n{each}\n" for each in trials))
     overrides = (f'system.environment.HABIT="{habit}"', *overrides)
     plan = load_plan(Path("reminders.toml"), seed=1, overrides=overrides, simulate=False)
     finished = run_one(plan, Path("results"), simulate=False)

@@ -1,0 +1,33 @@
+"""The two faults that only trials inject. No file can name them, and a recording shows each as its parent."""
+
+from typing import Any
+
+from chaosctl.experiment.latency import ConstantSampler
+from chaosctl.faults.link_faults import Delay, Reset
+from chaosctl.faults.network.effect import Effect
+
+SEPARATION_S = 0.001
+"""The driver decides for how long a message is held. This delay only separates that message from those before it."""
+
+
+class HeldMessage(Delay):
+    """Holds the one message that fires its trigger, until the driver releases it (`PlannedFault.hold`)."""
+
+    def holds_messages(self) -> bool:
+        """Return False, because the network does not hold this message: it waits in the proxy."""
+        return False
+
+    def impose(self, effect: Effect) -> None:
+        effect.delay = ConstantSampler(SEPARATION_S)
+
+    def details(self) -> dict[str, Any]:
+        """Add the key by which a diagram tells a hold from a delay."""
+        return super().details() | {"until": "released"}
+
+
+class Isolation(Reset):
+    """Also resets idle connections, because one that stays open may keep a lock, so that no replica can take over."""
+
+    def impose(self, effect: Effect) -> None:
+        super().impose(effect)
+        effect.resets_idle = True
