@@ -15,7 +15,7 @@ from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.origin import Origin, write_origin
 from chaosctl.analysis.history.files.search_documents import CompareDocument, label_text
 from chaosctl.analysis.metrics import METRICS
-from chaosctl.cli.options import AsCsv, Dask, Experiments, Overrides, Results
+from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results
 from chaosctl.cli.output import (
     file_for_github,
     in_github,
@@ -78,7 +78,7 @@ def compare(
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Number of seeds. Default: 20, or 4 with --processes")
     ] = None,
-    first_seed: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
+    first_seed: FirstSeed = 0,
     simulate: Annotated[
         bool | None, typer.Option("--simulate/--processes", help="Default: in simulation if all files allow it.")
     ] = None,

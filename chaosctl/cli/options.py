@@ -34,6 +34,8 @@ Overrides = Annotated[
     typer.Option("--set", metavar="KEY=VALUE", help="Override a key of the file: workload.clients=16."),
 ]
 
+FirstSeed = Annotated[int, typer.Option(min=0, metavar="NUMBER", help="Count the seeds from this one. Default: 0")]
+
 Results = Annotated[Path, typer.Option(metavar="FOLDER", help="Write results to this folder. Default: results")]
 
 RecordedResults = Annotated[Path, typer.Option(metavar="FOLDER", help="Look for runs in this folder. Default: results")]

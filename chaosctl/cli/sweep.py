@@ -16,7 +16,17 @@ from chaosctl.analysis.history.files.folder import BASELINE_FILE, safe_join, wri
 from chaosctl.analysis.history.files.origin import Origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.baselines import read_baselines
-from chaosctl.cli.options import AsCsv, Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
+from chaosctl.cli.options import (
+    AsCsv,
+    Dask,
+    Experiments,
+    FirstSeed,
+    Overrides,
+    Results,
+    WithBaseline,
+    Workers,
+    parse_seconds,
+)
 from chaosctl.cli.output import (
     file_for_github,
     in_github,
@@ -53,7 +63,7 @@ def sweep(
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Default: 100, 10 on real systems, no limit with --time")
     ] = None,
-    first_seed: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
+    first_seed: FirstSeed = 0,
     seconds: Annotated[
         str | None, typer.Option("--time", metavar="TIME", help="Stop after this time, for example 60s.")
     ] = None,
@@ -135,7 +145,7 @@ def _origin(name: str, overrides: list[str], options: SweepOptions, *, baseline:
     """Return what tells a sweep apart from others of the same name. One with other seeds may miss its failures."""
     origin = Origin.of(find_experiment(name), overrides)
     if options.first_seed:
-        origin = origin.with_option(f"--from {options.first_seed}")
+        origin = origin.with_option(f"--first-seed {options.first_seed}")
     if options.count is not None:
         origin = origin.with_option(f"--seeds {options.count}")
     if options.swarm:

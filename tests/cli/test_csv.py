@@ -37,7 +37,7 @@ def test_report_and_sweep_agree_with_the_recorded_metrics():
     def comparable(rows):
         return [row | {"variant": "", "run": ""} for row in rows if row["value"] and "node " not in row["slice"]]
 
-    assert comparable(rows_of("sweep it.toml --from 1 --seeds 1 --workers 1")) == comparable(rows)
+    assert comparable(rows_of("sweep it.toml --first-seed 1 --seeds 1 --workers 1")) == comparable(rows)
 
 
 def test_a_run_without_metrics_has_empty_values_and_results_cannot_plant_a_formula():
