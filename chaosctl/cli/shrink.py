@@ -33,7 +33,7 @@ def shrink(
     seed: Annotated[
         int | None, typer.Option(min=0, metavar="NUMBER", help="Seed that fails. Default: the seed of the run")
     ] = None,
-    tries: Annotated[int, typer.Option(min=1, metavar="NUMBER", help="Maximum number of runs. Default: 1000")] = 1000,
+    limit: Annotated[int, typer.Option(min=1, metavar="NUMBER", help="Maximum number of runs. Default: 1000")] = 1000,
     seconds: Annotated[str, typer.Option("--time", metavar="TIME", help="Stop after this time. Default: 5m")] = "5m",
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
@@ -48,7 +48,7 @@ def shrink(
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """
     experiment, recorded_seed = _experiment_and_seed(run, results)
-    budget = Budget(runs=tries, seconds=parse_seconds("--time", seconds))
+    budget = Budget(runs=limit, seconds=parse_seconds("--time", seconds))
     failing_seed = seed if seed is not None else recorded_seed
     with searching() as line:
         result = shrink_experiment(experiment, failing_seed, budget, lambda state: line.show(state.progress))

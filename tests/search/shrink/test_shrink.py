@@ -133,7 +133,7 @@ def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
     file.write_text(PLANTED, encoding="utf-8")
     run = CliRunner().invoke(app, ["run", "--simulate", "--quiet", str(file), "--results", str(tmp_path)])
     assert run.exit_code == 1
-    command = ["shrink", "planted", "--tries", "20", "--results", str(tmp_path), "--json"]
+    command = ["shrink", "planted", "--limit", "20", "--results", str(tmp_path), "--json"]
 
     result = CliRunner().invoke(app, command)
 
