@@ -7,7 +7,7 @@ from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.trials import KnownRequest, WarmUp, route_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.runner.portability import why_not_on_this_system
-from chaosctl.search.explore import ExploreOptions
+from chaosctl.search.explore import MAX_OCCURRENCES, ExploreOptions
 from chaosctl.support.errors import BadInput
 
 
@@ -21,7 +21,7 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
         notes.append(f"Services with leave_out: {join_names(left_out)}.")
 
     plan = default_plan(warm_up, requests)
-    additions = thorough_additions(warm_up, requests, plan, options.max_occurrences)
+    additions = thorough_additions(warm_up, requests, plan, MAX_OCCURRENCES)
     if options.is_thorough:
         plan += additions
     elif additions:

@@ -47,6 +47,9 @@ from chaosctl.support.text import safe_name
 
 MAX_COUNTEREXAMPLE_FILES = 100
 
+MAX_OCCURRENCES = 3
+"""Faults are placed only at the first few occurrences of each point and message, because later ones repeat them."""
+
 MAX_UNKNOWN_SHARE = 0.05
 """If a larger share of the schedules is unknown, the exploration is unknown too."""
 
@@ -59,8 +62,6 @@ class ExploreOptions:
     limit: int | None = None
     """The number of schedules to try at most."""
     seconds: float | None = None
-    max_occurrences: int = 3
-    """Faults are placed only at the first few occurrences of each point and message."""
     is_thorough: bool = False
     """For an application: whether every message gets faults, and not only one of each group."""
     only: tuple[str, ...] = ()
@@ -231,7 +232,7 @@ def explore(
     experiment_toml = dump(experiment.model_copy(update=changes))
     fault_free, durations = load_with_durations(experiment_toml)
 
-    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, (), max_occurrences=options.max_occurrences))
+    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, (), max_occurrences=MAX_OCCURRENCES))
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
     if without_faults.verdict == "pass":
         try:
@@ -355,7 +356,7 @@ class _Explorer:
         With `report_sites`, each result lists the sites that its run reached.
         """
         exploration = self._exploration
-        max_occurrences = self._options.max_occurrences if report_sites else 0
+        max_occurrences = MAX_OCCURRENCES if report_sites else 0
         jobs = (
             ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, max_occurrences)
             for schedule in schedules[:limit]
