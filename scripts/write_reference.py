@@ -28,7 +28,7 @@ import msgspec
 import tomli
 from typer.main import get_command
 
-from chaosctl.analysis.checks import describe_check
+from chaosctl.analysis.checks import describe_check, describe_isolation
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.cli.app import COMMANDS, app
 from chaosctl.cli.entries import catalogue_entries
@@ -152,7 +152,7 @@ def _expand(directive: re.Match[str]) -> Iterable[str]:
         "workloads": _workloads,
         "servers": _servers,
         "checks": _checks,
-        "levels": lambda: [f"### {name}\n\n{describe_check(name)}" for name in LEVELS],
+        "levels": _levels,
         "metrics": _metrics,
         "promises": lambda: [_table(("promise", "what it allows", "workloads"), map(_promise_row, PROMISES))],
     }
@@ -339,6 +339,13 @@ def _checks() -> Iterator[str]:
         yield from (f"### {name}", describe_check(name))
         if users := [_link(each.name, "patterns.md") for each in _entries("patterns") if name in each.checks]:
             yield f"Checked for {', '.join(users)}."
+
+
+def _levels() -> Iterator[str]:
+    _summary, _example, *details = describe_isolation().split("\n\n")  # The page has its own words for the first two.
+    yield from details
+    for name in LEVELS:
+        yield from (f"### {name}", describe_check(name))
 
 
 def _metrics() -> Iterator[str]:

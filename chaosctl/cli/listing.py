@@ -62,7 +62,7 @@ OVERVIEW = {
     Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
-    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "isolation")),
+    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "serializable")),
     Kind.METRICS: OverviewLine(METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
 

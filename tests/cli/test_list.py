@@ -45,8 +45,9 @@ def test_each_check_is_listed_once_in_general_or_with_its_pattern_or_as_a_level(
     checks = list_entries("checks")
     levels = [level for check in checks for level in check.get("levels", ())]
     own_checks = [check for pattern in list_entries("patterns") for check in pattern["own_checks"]]
+    general = [check["name"] for check in checks if not check.get("levels")]  # The levels stand under a heading.
 
-    assert sorted([*(check["name"] for check in checks), *levels, *own_checks]) == sorted(catalogue().all_checks)
+    assert sorted([*general, *levels, *own_checks]) == sorted(catalogue().all_checks)
     assert "snapshot-isolation" in levels
     assert "adoption" in own_checks
 

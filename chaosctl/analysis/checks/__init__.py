@@ -82,10 +82,12 @@ CHECKS: dict[str, str] = {
     "monotonic-reads": "chaosctl.analysis.checks.consistency.sessions:MonotonicReads",
     "monotonic-writes": "chaosctl.analysis.checks.consistency.sessions:MonotonicWrites",
     "writes-follow-reads": "chaosctl.analysis.checks.consistency.sessions:WritesFollowReads",
-    "isolation": "chaosctl.analysis.checks.isolation.check:Isolation",
     "long-fork": "chaosctl.analysis.checks.isolation.long_fork:LongFork",
 }
 """The class of each check as "module:Class", by the name that experiments use."""
+
+ISOLATION = "chaosctl.analysis.checks.isolation.check:Isolation"
+"""The class that checks every isolation level. Experiments name one of `LEVELS`."""
 
 CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
     "lease": {
@@ -172,7 +174,7 @@ def load_check(name: str, model: "Model | None" = None) -> "Check":
             raise BadInput(f'{name}: `needs` must be a tuple such as (Succeeded("read"), CompleteRun()), or ().')
         return cast("Check", check)
     if name in LEVELS:
-        return cast("Check", registry.load(CHECKS["isolation"])(name))
+        return cast("Check", registry.load(ISOLATION)(name))
     check_type = registry.load(CLASSES[name])
     return cast("Check", check_type() if model is None else check_type(model))
 
@@ -184,6 +186,11 @@ def describe_check(name: str) -> str:
     if name not in CLASSES:
         return ""
     return DESCRIPTIONS.get(name) or inspect.getdoc(registry.load(CLASSES[name])) or ""
+
+
+def describe_isolation() -> str:
+    """Return the documentation that all isolation levels share."""
+    return inspect.getdoc(registry.load(ISOLATION)) or ""
 
 
 def _is_need(value: object) -> bool:

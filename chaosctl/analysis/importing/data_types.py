@@ -32,7 +32,7 @@ from chaosctl.analysis.importing import shapes
 from chaosctl.support.errors import BadInput
 
 BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
-ISOLATION_CHECKS = ("isolation", *LEVELS)
+ISOLATION_CHECKS = tuple(LEVELS)
 MAX_SUGGESTED_TYPES = 3
 
 CallsPredicate = Callable[[list[Call]], bool]
@@ -201,7 +201,7 @@ def _require_support(check: str, type_name: str) -> None:
     """Raise BadInput unless a check applies to this data type."""
     supported = [name for name, data_type in DATA_TYPES.items() if check in data_type.checks]
     if type_name not in supported:
-        what = "transactions on lists or registers" if "isolation" in DATA_TYPES[type_name].checks else type_name
+        what = "transactions on lists or registers" if "serializable" in DATA_TYPES[type_name].checks else type_name
         raise BadInput(f"--check: {check} does not support {what}. It supports: {', '.join(supported)}.")
 
 

@@ -1,4 +1,4 @@
-"""The check `isolation`, for any of the `levels`.
+"""The check of an isolation level, for any of the `levels`.
 
 It infers from the reads which transaction must come before which: the dependency graph. Then it finds the anomalies
 that the level forbids, most of which are cycles in this graph, and reports the smallest example of each. A history
@@ -39,7 +39,7 @@ OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
 class Isolation:
     """Transactions keep an isolation level. To choose the level, use its name as the name of the check.
 
-    For example: checks = ["snapshot-isolation"]. The name "isolation" alone means serializable.
+    For example: checks = ["snapshot-isolation"].
 
     A transaction is a list of ["r", key, value] and ["append", key, element], or of ["r", ...] and ["w", key, value].
     Each element or value is written to a key only once. An indeterminate transaction counts if another one read a value
@@ -56,7 +56,7 @@ class Isolation:
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("txn"), CompleteRun())
 
-    def __init__(self, level_name: str = "serializable") -> None:
+    def __init__(self, level_name: str) -> None:
         self.level_name = level_name
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -1,4 +1,4 @@
-"""What the check `isolation` infers from the reads of a history: a graph of dependencies, and anomalies.
+"""What the check of a level infers from the reads of a history: a graph of dependencies, and anomalies.
 
 `list_append` and `rw_register` each have a subclass of `Inference`. Given these two transactions
 

@@ -109,4 +109,4 @@ LEVELS = {
         "Serializable, in an order that respects real time (G2-item-realtime): PL-SS.", SERIALIZABLE, Order.REALTIME
     ),
 }
-"""The levels by name. Wherever a check is named, such a name means `isolation` at that level."""
+"""The levels by name. Each name is also that of a check."""
