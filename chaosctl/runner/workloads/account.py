@@ -20,7 +20,6 @@ from typing import Any, ClassVar
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REFUSAL,
     Body,
-    Count,
     Invocation,
     Options,
     Outcome,
@@ -29,6 +28,9 @@ from chaosctl.runner.workloads.workload import (
     Workload,
     require_int,
 )
+
+MAX_AMOUNT = 20
+"""The highest amount of a deposit or a withdrawal. The lowest is 1."""
 
 READS = frozenset({"balance", "statement"})
 """The operations that take no amount and change nothing."""
@@ -41,8 +43,6 @@ class AccountOptions(Options, frozen=True):
     """Share of deposits."""
     reads: Share = 0.1
     """Share of requests for the balance."""
-    most: Count = 20
-    """Highest amount. The lowest is 1."""
     opening: int | None = None
     """Opening balance of your own nodes."""
 
@@ -78,11 +78,11 @@ class Account(Workload):
         if roll < self.options.reads:
             return Invocation("balance")
         f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
-        return self._new_entry(f, amount=random.randint(1, self.options.most))
+        return self._new_entry(f, amount=random.randint(1, MAX_AMOUNT))
 
     def small_script(self) -> list[Invocation]:
         """Return entries and reads. If the options have the opening balance, it covers only one withdrawal."""
-        amount = self.options.opening or self.options.most
+        amount = self.options.opening or MAX_AMOUNT
         first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
         return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))
 

@@ -35,6 +35,9 @@ from chaosctl.runner.workloads.workload import (
 TRANSFER_FIELDS = {"from", "to", "amount"}
 ORDER_FIELDS = {"customer", "item", "price"}
 
+MAX_AMOUNT = 20
+"""The highest amount of a transfer, and the highest price of an order. The lowest is 1."""
+
 HOT_ACCOUNTS = (0, 1)
 """The numbers of the accounts for which the transfers of the option `hot` compete."""
 
@@ -84,8 +87,6 @@ class BankOptions(Options, frozen=True):
     """Share of transfers that compete for the same two accounts, a0 and a1."""
     audits: Share = 0.1
     """Share of audits."""
-    most: Count = 20
-    """Highest amount of a transfer. The lowest is 1."""
     guaranteed: Share = 0.0
     """Share of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
     balance: int | None = None
@@ -158,7 +159,7 @@ class Bank(AuditedWorkload):
         is_hot = random.random() < self.options.hot
         numbers = HOT_ACCOUNTS if is_hot else range(self.options.accounts)
         source, dest = random.sample(numbers, 2)
-        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, self.options.most)}
+        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, MAX_AMOUNT)}
 
         possible_guarantors = [number for number in range(self.options.accounts) if number not in (source, dest)]
         # Test the option before drawing, so that a run without guarantors uses no random number here.
@@ -180,8 +181,6 @@ class OrderOptions(Options, frozen=True):
     """Share of orders for i0, which is soon sold out."""
     audits: Share = 0.1
     """Share of audits."""
-    most: Count = 20
-    """The most that an order costs. Prices are drawn uniformly from 1 to this."""
 
     def shares(self) -> dict[str, float]:
         return {"audit": self.audits, "buy": 1 - self.audits}
@@ -207,7 +206,7 @@ class OrderWorkload(AuditedWorkload):
         is_hot = random.random() < self.options.hot
         item = 0 if is_hot else random.randrange(self.options.items)
         customer = random.randrange(self.options.customers)
-        price = random.randint(1, self.options.most)
+        price = random.randint(1, MAX_AMOUNT)
         return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
 
     def small_script(self) -> list[Invocation]:

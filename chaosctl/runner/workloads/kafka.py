@@ -32,10 +32,12 @@ from chaosctl.runner.workloads.workload import (
     Key,
     Options,
     Outcome,
-    Share,
     Workload,
     require_int,
 )
+
+SEND_SHARE = 0.5
+"""The share of operations that send a message. The others poll, commit offsets and list committed offsets."""
 
 MAX_REREAD_MESSAGES = 5
 """One poll in four starts up to this many messages before the newest polled one."""
@@ -63,17 +65,11 @@ class KafkaOptions(Options, frozen=True):
     """Number of logs in use at the same time."""
     writes_per_key: Count = 128
     """After so many messages, a new log replaces the old one."""
-    sends: Share = 0.5
-    """Share of operations that send a message. The others poll, commit offsets and list committed offsets."""
     commits: bool = True
     """Whether clients commit offsets and list committed offsets."""
 
     def shares(self) -> dict[str, float]:
-        """Return the highest share of the operations that these options limit."""
-        shares = {"send": self.sends, "poll": 1 - self.sends}
-        if not self.commits:
-            shares |= {"commit_offsets": 0.0, "list_committed_offsets": 0.0}
-        return shares
+        return {} if self.commits else {"commit_offsets": 0.0, "list_committed_offsets": 0.0}
 
 
 class Kafka(Workload):
@@ -110,7 +106,7 @@ class Kafka(Workload):
         self._fruitless_attempts: Counter[tuple[str | None, str]] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        if random.random() < self.options.sends:
+        if random.random() < SEND_SHARE:
             return self._next_send(random.choice(self._open_keys))
         # Of the other operations, one in five is a commit and one in five lists the committed offsets. The rest are
         # polls, and so is a commit or a listing that is not possible now.

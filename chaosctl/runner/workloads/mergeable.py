@@ -13,7 +13,6 @@ from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.runner.workloads import workload
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -25,6 +24,9 @@ from chaosctl.runner.workloads.workload import (
     Share,
     Workload,
 )
+
+REMOVE_SHARE = 0.2
+"""The share of operations on a set that remove an element. With nothing to remove, a client adds one."""
 
 INCREMENTS = (-2, -1, 1, 2, 3)
 """The amounts that clients add to a counter. They exclude 0, so a lost increment always changes the sum."""
@@ -39,24 +41,14 @@ class MergeableOptions(Options, frozen=True):
     """Share of reads."""
 
     def shares(self) -> dict[str, float]:
-        return {"read": self.reads, "increment": 1 - self.reads}
-
-
-class SetOptions(MergeableOptions, frozen=True):
-    """What clients do. All other operations add an element."""
-
-    removes: Share = 0.2
-    """Share of removals. Clients remove elements that they have read."""
-
-    def shares(self) -> dict[str, float]:
-        """Return the highest share of each operation: with nothing to remove, clients add."""
-        return {"read": self.reads, "remove": self.removes, "add": 1 - self.reads}
+        """Return the share of reads, and the highest one of each change that a subclass may have."""
+        return {"read": self.reads} | dict.fromkeys(("increment", "add", "remove"), 1 - self.reads)
 
 
 class Mergeable(Workload):
     """Base class for one mergeable object per key. At the end, clients read every key through every node."""
 
-    Options: ClassVar[type[workload.Options]] = MergeableOptions
+    Options = MergeableOptions
     options: MergeableOptions
     operations: ClassVar[tuple[str, ...]]
     idempotent = frozenset({"read"})
@@ -97,8 +89,6 @@ class Set(Mergeable):
     Values are `[key, element]`. A read returns `[key, [element, ...]]`.
     """
 
-    Options = SetOptions
-    options: SetOptions
     operations = ("read", "add", "remove")
     refusals: ClassVar[Refusals] = {"remove": CONDITION_FAILED}
 
@@ -113,7 +103,7 @@ class Set(Mergeable):
         if roll < self.options.reads:
             return Invocation("read", [key, None])
         removable = self._removable.get(key)
-        if roll < self.options.reads + self.options.removes and removable:
+        if roll < self.options.reads + REMOVE_SHARE and removable:
             element = removable.pop(random.randrange(len(removable)))
             return Invocation("remove", [key, element])
         return Invocation("add", [key, next(self._next_element)])

@@ -28,12 +28,15 @@ from chaosctl.runner.workloads.workload import (
     require_int,
 )
 
+TRACK_SHARE = 0.2
+"""The share of operations that ask for the state of an order."""
+
 FINAL_READ_ROLES = {"books": "storefront", "sales": "stock", "charges": "till"}
 """The final reads, each with the role that answers it."""
 
 
 class ShopOptions(Options, frozen=True):
-    """What customers do. All other operations browse."""
+    """What customers do. One operation in five tracks an order, and all others browse."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items",)
 
@@ -41,14 +44,10 @@ class ShopOptions(Options, frozen=True):
     """Number of items. Default: as many as the pattern has."""
     orders: Share = 0.4
     """Share of orders."""
-    tracks: Share = 0.2
-    """Share of requests for the state of an order."""
-    units: int | None = None
-    """Initial units of each item of your own nodes."""
 
     def shares(self) -> dict[str, float]:
         """Return the shares that can be 0. Orders are not listed: while none exists to track, clients order instead."""
-        return {"track": self.tracks, "browse": 1 - self.orders - self.tracks} | dict.fromkeys(FINAL_READ_ROLES, 0.0)
+        return {"browse": 1 - self.orders - TRACK_SHARE} | dict.fromkeys(FINAL_READ_ROLES, 0.0)
 
 
 class Shop(Workload):
@@ -70,10 +69,10 @@ class Shop(Workload):
 
     def next(self, client: int, random: Random) -> Invocation | None:
         roll = random.random()
-        if roll < self.options.tracks and self._order_count:
+        if roll < TRACK_SHARE and self._order_count:
             return Invocation("track", random.randint(1, self._order_count))
         item = random.randrange(self.options.items)
-        if roll < self.options.tracks + self.options.orders:
+        if roll < TRACK_SHARE + self.options.orders:
             return self._new_order(item)
         return Invocation("browse", item)
 

@@ -20,7 +20,7 @@ from chaosctl.runner.workloads.consensus import Consensus, Leadership
 from chaosctl.runner.workloads.kafka import Kafka
 from chaosctl.runner.workloads.key_value import KeyValue, KeyValueOptions
 from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
-from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
+from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.queue import Queue, QueueOptions
 from chaosctl.runner.workloads.shop import Shop
@@ -241,11 +241,10 @@ def test_null_counts_as_an_empty_list():
 
 
 def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
-    kafka = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {})
+    kafka = Kafka(Kafka.Options(writes_per_key=3), NODES, {})
     random = Random(1)
     logs = {}
-    for _ in range(90):
-        send = kafka.next(0, random)
+    for send in [operation for operation in generate(kafka, 180) if operation.f == "send"]:
         key, message = send.value
         log = logs.setdefault(key, [])
         offset = len(log)
@@ -264,7 +263,7 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
 
 
 def test_kafka_commits_only_the_logs_that_were_polled_since_their_last_commit():
-    kafka = Kafka(Kafka.Options(sends=0), NODES, {})
+    kafka = Kafka(Kafka.Options(), NODES, {})
 
     def answer_poll(logs):
         kafka.observe(Invocation("poll", dict.fromkeys(logs, 0)), Outcome("ok", logs))
@@ -293,13 +292,13 @@ def test_building_a_request_twice_does_not_lengthen_the_drain():
 
 
 def test_set_adds_are_unique_and_removals_follow_reads():
-    workload = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {})
+    workload = Set(MergeableOptions(keys=1, reads=0.0), NODES, {})
     before_read = generate(workload, 20)
     assert {operation.f for operation in before_read} == {"add"}
     assert len({operation.value[1] for operation in before_read}) == 20
 
     workload.outcome(Invocation("read", [0, None]), {"type": "read_ok", "value": [3, 4]})
-    removed = [operation.value for operation in generate(workload, 20) if operation.f == "remove"]
+    removed = [operation.value for operation in generate(workload, 50) if operation.f == "remove"]
     assert sorted(removed) == [[0, 3], [0, 4]]
 
 
