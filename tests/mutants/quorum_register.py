@@ -104,7 +104,7 @@ QUORUM_REGISTER = (
         edits=(
             Edit(
                 "Replica.quorum",
-                old="return configured or majority(self.options.n or len(self.nodes))",
+                old="return configured or majority(len(self.nodes))",
                 new="return configured or len(self.nodes) // 2",
             ),
         ),

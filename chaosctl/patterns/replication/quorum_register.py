@@ -9,9 +9,9 @@ Any two quorums share a replica, so an operation sees everything that ended befo
 too. The write of that value may have reached one replica only, and after one client has seen it, no other may read an
 older value.
 
-N is the number of replicas of a register. R of them are a quorum in the first phase, and W in the second, for reads and
-writes alike (options `n`, `r` and `w`). One operation at its coordinator is called a *round*, and every message carries
-the number of its round.
+Each of the N nodes is a replica. R of them are a quorum in the first phase, and W in the second, for reads and writes
+alike (options `r` and `w`). One operation at its coordinator is called a *round*, and every message carries the number
+of its round.
 
 H. Attiya, A. Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995); N. Lynch, A. Shvartsman,
 "Robust emulation of shared memory using dynamic quorum-acknowledged broadcasts" (1997), for several writers. Messages
@@ -22,7 +22,6 @@ it needs consensus.
 
 from dataclasses import dataclass, field
 from typing import Annotated, Any, NamedTuple
-from zlib import crc32
 
 import msgspec
 from msgspec import Meta
@@ -170,7 +169,7 @@ class Replica(Role["RegisterOptions"]):
         """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
         deadline = self.now() + self.options.request_timeout
         while round_.number in self.rounds and self.now() < deadline:
-            for node in self.replicas_of(round_.request.key):
+            for node in self.nodes:
                 await self.send_phase(node, round_)
             await self.sleep(self.options.retry)
 
@@ -202,7 +201,7 @@ class Replica(Role["RegisterOptions"]):
         if round_.is_saved and round_.number in self.rounds and len(round_.answers) >= self.quorum(self.options.r):
             timestamp, value = self.choose_copy(round_)
             round_.update = Update(round=round_.number, key=round_.request.key, timestamp=timestamp, value=value)
-            for node in self.replicas_of(round_.request.key):
+            for node in self.nodes:
                 await self.send(node, round_.update)
 
     def choose_copy(self, round_: Round) -> Copy:
@@ -233,21 +232,9 @@ class Replica(Role["RegisterOptions"]):
         """Tell the client the result."""
         await self.reply(round_.request, ReadOk(value=value) if isinstance(round_.request, Read) else WriteOk())
 
-    def replicas_of(self, key: int | str) -> tuple[str, ...]:
-        """Return the N nodes that have copies of this register. The hash of its key chooses the first one.
-
-        The others follow it in the list of nodes, which wraps around. With five nodes and N = 3, a key that begins at
-        n4 is on n4, n5 and n1.
-        """
-        if not self.options.n:
-            return self.nodes
-        first = crc32(str(key).encode()) % len(self.nodes)
-        ring = self.nodes[first:] + self.nodes[:first]
-        return ring[: self.options.n]
-
     def quorum(self, configured: int) -> int:
         """Return the size of a quorum: the configured one, or a majority of the replicas."""
-        return configured or majority(self.options.n or len(self.nodes))
+        return configured or majority(len(self.nodes))
 
     # The replica.
 
@@ -277,10 +264,8 @@ class Replica(Role["RegisterOptions"]):
 
 
 class RegisterOptions(Options, frozen=True):
-    """How many replicas a key has, and how many must answer."""
+    """How many replicas must answer, and how long a node waits for them."""
 
-    n: Annotated[int, Meta(ge=0)] = 0
-    """Replicas of each key. 0 means all nodes."""
     r: Annotated[int, Meta(ge=0)] = 0
     """Replicas that must answer the first phase of a read or write. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
