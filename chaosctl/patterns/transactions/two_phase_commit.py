@@ -486,15 +486,15 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         Ask also after an operator has decided, to find out whether that was right.
         """
         manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
-        await self.sleep(self.options.inquiry)
+        await self.sleep(self.options.retry)
         while gid in self.database.prepared() or self.store.get(f"heuristic/{gid}", str) is not None:
             self.emit(Asked(gid=gid))
             try:
-                decision = await self.rpc(manager, Inquire(gid=gid), self.options.inquiry, Decision)
+                decision = await self.rpc(manager, Inquire(gid=gid), self.options.retry, Decision)
             except RpcError:
                 continue  # The rpc has waited already.
             if decision.outcome == Outcome.WAIT:
-                await self.sleep(self.options.inquiry)
+                await self.sleep(self.options.retry)
             else:
                 await self.carry_out(gid, decision.outcome)
 
@@ -568,9 +568,7 @@ class TwoPhaseCommitOptions(AccountOptions, frozen=True):
     vote_timeout: Timeout = 0.1
     """How long the manager waits for each participant's work, and then for the votes, before it aborts."""
     retry: Timeout = 0.05
-    """Time until an unanswered commit is sent again."""
-    inquiry: Timeout = 0.05
-    """How often a participant in doubt asks for the decision."""
+    """Time until an unanswered commit is sent again. A participant in doubt asks for the decision just as often."""
     lock_timeout: Timeout = 0.05
     """A participant that waits longer for a locked row votes "no"."""
 

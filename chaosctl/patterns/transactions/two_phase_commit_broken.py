@@ -34,7 +34,7 @@ class CommitsAlone(ResourceManager):
 
     async def resolve(self, gid: str) -> None:
         """Wait for a while, then commit."""
-        await self.sleep(self.options.inquiry)
+        await self.sleep(self.options.retry)
         await self.carry_out(gid, Outcome.COMMIT)
 
 
