@@ -238,8 +238,6 @@ class OutboxOptions(AccountOptions, frozen=True):
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
     confirms them ("always").
     """
-    in_transit: Timeout = 1.0
-    """With "redis": how long an acknowledged message may take before it counts as missing."""
 
     limit: int = 0
     """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
@@ -258,3 +256,8 @@ class OutboxOptions(AccountOptions, frozen=True):
     def forward_timeout(self) -> float:
         """How long a node waits for the answer to a request that it forwards, in seconds."""
         return 2 * self.retry
+
+    @property
+    def transit_timeout(self) -> float:
+        """How long a message that a broker has acknowledged may take before it counts as missing, in seconds."""
+        return 10 * self.retry

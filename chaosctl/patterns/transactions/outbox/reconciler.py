@@ -218,13 +218,13 @@ class Reconciler:
         """Return whether a message that the receiver lacks may still be in a broker.
 
         A message counts as sent once a broker has confirmed it, and the receiver may get it later. So the first call
-        notes when the receipt was found missing, and the message counts as lost `in_transit` seconds after that.
+        notes when the receipt was found missing, and the message counts as lost `transit_timeout` after that.
         Without a real broker, only the receiver confirms a message, so a missing receipt is lost for certain.
         """
         if self.options.broker == "embedded":
             return False
         now = self.clock.now()
-        return now < self.missing_since.setdefault(gid, now) + self.options.in_transit
+        return now < self.missing_since.setdefault(gid, now) + self.options.transit_timeout
 
     async def send_again(self, message: OutboxMessage) -> None:
         """Send a message again that the receiver has lost."""
