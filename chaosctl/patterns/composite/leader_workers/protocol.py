@@ -418,8 +418,6 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """With "cold": time between copies."""
     start_cost: Duration = 0.2
     """With "cold": how long the standby needs to start before it can take over."""
-    load_rate: Annotated[int, msgspec.Meta(ge=1)] = 10_000
-    """With "cold": tasks per second that the standby then loads from its copy."""
     work: Duration = 0.01
     """How long a worker needs for a task."""
     assign_cost: Duration = 0.0

@@ -47,6 +47,9 @@ from chaosctl.patterns.composite.leader_workers.protocol import (
 from chaosctl.patterns.composite.leader_workers.table import CopyVersion, TaskTable
 from chaosctl.patterns.elections.suspicion import Suspicion
 
+LOADED_TASKS_PER_S = 10_000
+"""How fast a cold standby reads its checkpoint, once it has started."""
+
 
 class Supervisor(Role[LeaderWorkersOptions]):
     """A node that may lead. `leader_term` is None while it stands by."""
@@ -150,7 +153,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
     async def load(self) -> None:
         """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
         self.emit(Loading(tasks=len(self.table.entries)))
-        await self.sleep(self.options.start_cost + len(self.table.entries) / self.options.load_rate)
+        await self.sleep(self.options.start_cost + len(self.table.entries) / LOADED_TASKS_PER_S)
         self.is_loaded = True
 
     def reason_to_lead(self) -> Reason | None:

@@ -42,7 +42,7 @@ faults = [{ kind = "crash", target = "n1", at = "1s" }]
 [system]
 pattern = "leader-workers"
 nodes = 4
-options = { suspect = "250ms", start_cost = "300ms", load_rate = 10 }
+options = { suspect = "250ms", start_cost = "300ms" }
 [workload]
 clients = 2
 script = [
@@ -51,7 +51,7 @@ script = [
 ]
 """
 SUSPECT_S = 0.25
-COLD_STARTUP_S = 0.3 + 2 / 10  # `start_cost`, and two tasks at the `load_rate`.
+COLD_STARTUP_S = 0.3  # `start_cost`. Loading two tasks takes less than a millisecond.
 
 WORKER_AND_LEADER_CRASH_DURING_A_SYNC = """
 name = "unsynced-result"
@@ -111,7 +111,7 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
 
 
 @pytest.mark.parametrize(("standby", "startup_s"), [("hot", 0), ("cold", COLD_STARTUP_S)])
-def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, startup_s, simulate):
+def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
     run = simulate(TWO_TASKS_AND_A_CRASH, overrides=[f'system.options.standby="{standby}"'])
     assert run.metric("takeover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
 
