@@ -27,6 +27,9 @@ from chaosctl.node.event import Event
 from chaosctl.node.pattern import Interval, Options, Timeout
 from chaosctl.node.role import Role
 
+PHI_THRESHOLD = 8.0
+"""Phi accrual: the level of suspicion that counts. Cassandra and Akka have the same default."""
+
 GAP_WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
 
@@ -43,17 +46,17 @@ class DetectorOptions(Options, frozen=True):
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
     suspect: Timeout = 0.25
     """With "fixed": time without a heartbeat until a node is suspected."""
-    phi: float = 8.0
-    """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
 
 
 class NfdOptions(DetectorOptions, frozen=True):
-    """Also offers NFD-S. It needs numbered heartbeats, which only the pattern `failure-detector` sends."""
+    """For the pattern `failure-detector`, which compares the rules. Only its numbered heartbeats allow NFD-S."""
 
     detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # Adds a choice.
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
+    phi: float = PHI_THRESHOLD
+    """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
     shift: Timeout = 0.1
     """With "nfd-s": how late a heartbeat may be."""
 
@@ -132,7 +135,8 @@ def make_detector(options: DetectorOptions, now: float) -> FailureDetector:
     if isinstance(options, NfdOptions) and options.detector == "nfd-s":
         return NfdS(options.heartbeat, options.shift, now)
     if options.detector == "phi-accrual":
-        return PhiAccrual(options.phi, options.heartbeat, now)
+        threshold = options.phi if isinstance(options, NfdOptions) else PHI_THRESHOLD
+        return PhiAccrual(threshold, options.heartbeat, now)
     return FixedTimeout(options.suspect, now)
 
 
