@@ -61,6 +61,22 @@ class NfdOptions(DetectorOptions, frozen=True):
     """With "nfd-s": how late a heartbeat may be."""
 
 
+class SuspicionOptions(Protocol):
+    """The options that a detector needs from the pattern that hosts it. Most patterns extend `DetectorOptions`."""
+
+    @property
+    def heartbeat(self) -> float:
+        """Seconds between heartbeats."""
+
+    @property
+    def detector(self) -> str:
+        """The name of the rule."""
+
+    @property
+    def suspect(self) -> float:
+        """Seconds of silence that the rule "fixed" allows."""
+
+
 class FailureDetector(Protocol):
     """A rule, applied to the heartbeats of one node. It trusts the node at first."""
 
@@ -130,7 +146,7 @@ class NfdS:
         self.fresh_until = (self.highest_number + 1) * self.period + self.shift
 
 
-def make_detector(options: DetectorOptions, now: float) -> FailureDetector:
+def make_detector(options: SuspicionOptions, now: float) -> FailureDetector:
     """Return the rule that the options name."""
     if isinstance(options, NfdOptions) and options.detector == "nfd-s":
         return NfdS(options.heartbeat, options.shift, now)
@@ -163,7 +179,7 @@ class Suspicion:
     the majority, for example), and emits nothing.
     """
 
-    def __init__(self, role: Role[DetectorOptions], node: str | None = None) -> None:
+    def __init__(self, role: Role[SuspicionOptions], node: str | None = None) -> None:
         self.role = role
         self.node = node
         self.was_suspected = False  # The last result of `is_suspected`.

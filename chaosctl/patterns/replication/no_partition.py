@@ -10,23 +10,70 @@ nodes may crash, and messages always arrive in time. Then the store is lineariza
 has heard the other one since its start. So a copy that restarts alone waits: it cannot know which writes it has missed.
 """
 
-from typing import Literal
+from typing import TYPE_CHECKING, Literal, cast
 
 from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout
+from chaosctl.patterns.elections.suspicion import Suspicion
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
+
+if TYPE_CHECKING:
+    from chaosctl.node.role import Role
 
 
 class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
-    """The options of `primary-backup`, with an automatic switch."""
+    """The options of `primary-backup`, and when a copy suspects the other one."""
 
-    switch: Literal["manual", "automatic"] = "automatic"
+    detector: Literal["fixed", "phi-accrual"] = "fixed"
+    """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
     suspect: Timeout = 0.3
+    """With "fixed": time without a heartbeat until a node is suspected."""
+
+
+class SuspectingServer(Server):
+    """A copy that goes on alone when the other one is silent."""
+
+    options: NoPartitionOptions
+
+    async def start(self) -> None:
+        """Restart like any server, and watch the other copy from its first heartbeat on."""
+        self.forget_partner()
+        await super().start()
+        self.spawn(self.watch_partner)
+
+    def hear_partner(self, node: str | None) -> None:
+        """Count a heartbeat of the other copy."""
+        self.suspicion.hear(node)
+
+    def enter_view(self, view: View) -> None:
+        """Enter a newer view, in which the other copy has not been heard yet."""
+        super().enter_view(view)
+        self.forget_partner()
+
+    def forget_partner(self) -> None:
+        """Start a detector that has heard nobody."""
+        self.suspicion = Suspicion(cast("Role[NoPartitionOptions]", self))  # To mypy, a `Server` has fewer options.
+
+    async def watch_partner(self) -> None:
+        """Go on alone when the other copy is suspected. In a partition, this is wrong.
+
+        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
+        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
+        """
+        while True:
+            await self.sleep(self.options.heartbeat)
+            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
+                self.go_alone()
+
+    def has_partner(self) -> bool:
+        """Return whether this node is one of two in the newest view."""
+        view = self.view
+        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
 
 
 # Broken variants: each overrides one step of the server in primary_backup.py.
 
 
-class AnswersFirst(Server):
+class AnswersFirst(SuspectingServer):
     """Confirms a write before the backup has it. A crash in between loses the write."""
 
     violates = "linearizable"
@@ -35,7 +82,7 @@ class AnswersFirst(Server):
         """Return at once."""
 
 
-class KeepsOldCopy(Server):
+class KeepsOldCopy(SuspectingServer):
     """Returns as the backup without updating its copy. After the next crash, it returns old values."""
 
     violates = "linearizable"
@@ -47,7 +94,7 @@ class KeepsOldCopy(Server):
 NO_PARTITION = Pattern(
     name="no-partition",
     summary="Primary and backup that treat silence as a crash: right for crashes, wrong for partitions",
-    roles=AlwaysAnswering({"server": Server}),
+    roles=AlwaysAnswering({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
     options=NoPartitionOptions,

@@ -19,19 +19,27 @@ linearizable, also in partitions, and whatever the operator orders. Only the bac
 a primary without a backup can take one, so each view has one primary.
 
 In mode "asynchronous", the primary answers first and copies later. A promotion then loses the writes that were not
-copied yet; the old primary counts them when it returns (event `discarded`). With `switch = "automatic"`, the servers
-promote themselves, which is wrong in a partition (no_partition.py).
+copied yet; the old primary counts them when it returns (event `discarded`). In no_partition.py, the servers promote
+themselves, which is wrong in a partition.
 """
 
 from typing import Any, Literal, NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Duration, Interval, Pattern, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Duration,
+    Interval,
+    Options,
+    Pattern,
+    Timeout,
+    Variants,
+)
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
-from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
 # Messages. Clients' messages are in key_value.py.
@@ -142,7 +150,6 @@ class Server(Role["PrimaryBackupOptions"]):
         self.view: View = self.store.get("view", View, View(1, *self.nodes[:2]))
         self.newest_view = self.view
         self.is_leading = False
-        self.suspicion = Suspicion(self)  # Watches the other copy, from its first heartbeat on.
 
         self.entries: Entries = self.store.scan("key/", Entry) | self.store.scan("client/", Entry)
         self.last_sequence = highest_sequence(self.entries)
@@ -155,8 +162,6 @@ class Server(Role["PrimaryBackupOptions"]):
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
             self.spawn(self.replicate_periodically)
-        if self.options.switch == "automatic":
-            self.spawn(self.watch_partner)
 
     # Clients.
 
@@ -282,7 +287,7 @@ class Server(Role["PrimaryBackupOptions"]):
             return  # Another view began meanwhile.
         if agreed:
             # The backup's answer counts as its heartbeat. A primary without a backup watches nobody.
-            self.suspicion.hear(view.backup or None)
+            self.hear_partner(view.backup or None)
             if not self.is_leading:
                 self.is_leading = True
                 self.emit(BecameLeader(term=view.number))
@@ -305,9 +310,12 @@ class Server(Role["PrimaryBackupOptions"]):
             self.step_down("newer-view")
             self.newest_view = announce.view
         if announce.view == self.view:
-            self.suspicion.hear(announce.src)
+            self.hear_partner(announce.src)
         elif announce.view > self.view and self.node_id in self.nodes[:2]:
             await self.send(announce.src, Join(view=announce.view))
+
+    def hear_partner(self, node: str | None) -> None:
+        """Note a heartbeat of the other copy. Silence means nothing here, so only no_partition.py counts them."""
 
     # Changing the view: one copy goes on alone, and the other joins it again.
 
@@ -328,7 +336,6 @@ class Server(Role["PrimaryBackupOptions"]):
         self.step_down("newer-view")
         self.view = view
         self.newest_view = max(view, self.newest_view)
-        self.suspicion = Suspicion(self)
         self.copied_up_to = 0
         self.uncopied = dict(self.entries)
         self.store.put("view", view)
@@ -395,24 +402,6 @@ class Server(Role["PrimaryBackupOptions"]):
             if batch and await self.replicate(view, batch) and view == self.view:
                 self.copied_up_to = highest_sequence(batch)
 
-    # Only with an automatic switch.
-
-    async def watch_partner(self) -> None:
-        """Go on alone when the other copy is suspected. In a partition, this is wrong.
-
-        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
-        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
-        """
-        while True:
-            await self.sleep(self.options.heartbeat)
-            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
-                self.go_alone()
-
-    def has_partner(self) -> bool:
-        """Return whether this node is one of two in the newest view."""
-        view = self.view
-        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
-
 
 def highest_sequence(entries: Entries) -> int:
     """Return the number of the latest write among these entries, or 0 if there are none."""
@@ -422,8 +411,8 @@ def highest_sequence(entries: Entries) -> int:
 # The pattern: options, checks, and what else a run needs to know.
 
 
-class PrimaryBackupOptions(DetectorOptions, frozen=True):
-    """When the primary confirms a write, and how the backup takes over."""
+class PrimaryBackupOptions(Options, frozen=True):
+    """When the primary confirms a write."""
 
     mode: Literal["synchronous", "asynchronous"] = "synchronous"
     """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
@@ -433,8 +422,6 @@ class PrimaryBackupOptions(DetectorOptions, frozen=True):
     """How long the primary waits for the backup."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
-    switch: Literal["manual", "automatic"] = "manual"
-    """"manual": an operator promotes the backup. "automatic": the backup takes over when it suspects the primary."""
 
 
 PRIMARY_BACKUP = Pattern(
@@ -448,5 +435,4 @@ PRIMARY_BACKUP = Pattern(
     stepped_down_event="stepped_down",
     broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
     tolerates=CRASH_RECOVERY,
-    swarm={"system.options.detector": ["fixed", "phi-accrual"]},
 )
