@@ -13,7 +13,7 @@ it may declare backends, which then store the data of a role.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, Any, Literal, get_args
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, get_args
 
 import msgspec
 
@@ -75,8 +75,27 @@ CRASH_RECOVERY: tuple[Tolerated, ...] = ("crash-all", "duplicate-request", *ASYN
 """What most built-in patterns tolerate."""
 
 
+class Mode(NamedTuple):
+    """A value of one option that another option needs. Without `value`, anything but 0 will do."""
+
+    option: str
+    value: str | bool | None = None
+
+    def is_chosen(self, options: "Options") -> bool:
+        chosen = getattr(options, self.option)
+        return bool(chosen) if self.value is None else chosen == self.value
+
+
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
     """Options of a pattern with their defaults. The text below each option says what it does."""
+
+    only_in: ClassVar[Mapping[str, Mode]] = {}
+    """The options that have an effect only in one mode. An experiment may not change them in any other."""
+
+    @classmethod
+    def idle_names(cls, given: Mapping[str, Any]) -> list[str]:
+        """Return the options that have no effect if an experiment gives these values."""
+        return [name for name, mode in cls.only_in.items() if not mode.is_chosen(cls(**given))]
 
     def quorums(self, usual: int) -> tuple[int, int]:
         """Return the quorum sizes for an election and for a decision (Paxos: phases 1 and 2), by default `usual`."""

@@ -93,7 +93,7 @@ def timers_times(pattern: str, factor: int) -> list[str]:
     overrides = []
     for name, hint in typing.get_type_hints(options, include_extras=True).items():
         titles = {meta.title for meta in getattr(hint, "__metadata__", ())}
-        if titles & {"timeout", "interval", "pause"}:
+        if titles & {"timeout", "interval", "pause"} and name not in options.idle_names({}):
             overrides.append(f"system.options.{name}='{round(getattr(options(), name) * factor * 1000)}ms'")
     return overrides
 

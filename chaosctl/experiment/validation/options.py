@@ -24,7 +24,8 @@ from chaosctl.experiment.toml.type_hints import (
     union_members,
     wrong_type_text,
 )
-from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share
+from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share, toml_text
+from chaosctl.node.pattern import Options
 
 
 def check_options(
@@ -48,6 +49,8 @@ def check_options(
         if is_valid:
             valid_options[key] = converted_value
     _check_struct(struct, valid_options, path, diagnostics)
+    if issubclass(struct, Options) and not diagnostics.has_error_at(*path):
+        return _without_idle_options(struct, valid_options, path, diagnostics)
     return valid_options
 
 
@@ -123,6 +126,25 @@ def _check_struct(struct: type[Any], valid_options: TomlTable, path: KeyPath, di
     except msgspec.ValidationError as error:
         message = re.sub(r" - at `\$.*`$", "", str(error))  # Remove msgspec's own notation of the place.
         diagnostics.add(path, message, at_key=True)
+
+
+def _without_idle_options(
+    struct: type[Options], options: TomlTable, path: KeyPath, diagnostics: Diagnostics
+) -> TomlTable:
+    """Return the options without those that the chosen modes ignore, and report these.
+
+    It is no error if `--set` or `--vary` has left the mode of the file, because that is how users compare modes.
+    """
+    given = [name for name in struct.idle_names(options) if name in options]
+    idle = [name for name in given if options[name] != getattr(struct(), name)]  # The reference spells out defaults.
+    overrides = diagnostics.override_by_path
+    for name in idle:
+        mode = struct.only_in[name]
+        if (*path, name) in overrides or (*path, mode.option) not in overrides:
+            needed = f"`{mode.option}` above 0" if mode.value is None else f"{mode.option} = {toml_text(mode.value)}"
+            problem = f"has an effect only with {needed}. Set that, or remove this key."
+            diagnostics.add((*path, name), problem, at_key=True)
+    return {name: value for name, value in options.items() if name not in idle}
 
 
 def _holds_duration(annotation: Any) -> bool:

@@ -18,7 +18,7 @@ With the option `lease`, a leader can answer reads without the log. Only such re
 linearizable while the speed of each clock is within `drift` of true time.
 """
 
-from typing import Literal, NamedTuple
+from typing import ClassVar, Literal, NamedTuple
 
 import msgspec
 
@@ -28,6 +28,7 @@ from chaosctl.node.pattern import (
     AlwaysAnswering,
     Duration,
     Interval,
+    Mode,
     Pattern,
     Rate,
     Timeout,
@@ -591,6 +592,8 @@ class LeasedStore(ReadIndexStore):
 
 class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     """Timers, quorums, snapshots and leases."""
+
+    only_in: ClassVar = {"drift": Mode("lease")}
 
     heartbeat: Interval = 0.02
     """Time between messages of the leader."""

@@ -12,13 +12,23 @@ safe whatever happens. It decides as long as a majority of the acceptors answer 
 other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Mode,
+    Options,
+    Pattern,
+    Pause,
+    Timeout,
+    Variants,
+    majority,
+)
 from chaosctl.node.role import Role
 
 MAX_BACKOFF_GROWTH = 20
@@ -478,6 +488,8 @@ class FlexibleQuorums(Options, frozen=True):
 
 class PaxosOptions(FlexibleQuorums, frozen=True):
     """What the paper leaves open, mostly for proposers."""
+
+    only_in: ClassVar = {"request_timeout": Mode("proposers", "distinguished")}
 
     retransmit: Timeout = 0.05
     """Time until an unanswered request is sent again."""

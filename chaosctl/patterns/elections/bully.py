@@ -18,10 +18,10 @@ syncs a term to disk before it sends or obeys it. One weakness remains: the high
 to receive. It then wins every election, but hears no majority, and so serves nobody.
 """
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Mode, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -291,6 +291,8 @@ class Member(Role["BullyOptions"]):
 
 class BullyOptions(DetectorOptions, frozen=True):
     """Which members may work, and the message delays that the paper assumes."""
+
+    only_in: ClassVar = {"tie_breaker": Mode("rule", "majority")}
 
     rule: Literal["majority", "none"] = "majority"
     """"majority": the leader works only while a majority of all members answers it. "none": the algorithm of the paper,

@@ -21,10 +21,10 @@ Aguilera, "On the Quality of Service of Failure Detectors" (2002), figure 6, for
 import math
 from collections import deque
 from statistics import NormalDist, fmean
-from typing import Literal, Protocol
+from typing import ClassVar, Literal, Protocol
 
 from chaosctl.node.event import Event
-from chaosctl.node.pattern import Interval, Options, Timeout
+from chaosctl.node.pattern import Interval, Mode, Options, Timeout
 from chaosctl.node.role import Role
 
 PHI_THRESHOLD = 8.0
@@ -50,6 +50,8 @@ class DetectorOptions(Options, frozen=True):
 
 class NfdOptions(DetectorOptions, frozen=True):
     """For the pattern `failure-detector`, which compares the rules. Only its numbered heartbeats allow NFD-S."""
+
+    only_in: ClassVar = {"phi": Mode("detector", "phi-accrual"), "shift": Mode("detector", "nfd-s")}
 
     detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # Adds a choice.
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":

@@ -21,7 +21,7 @@ return first the new value and then the old one, because a read does not store i
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import reduce
-from typing import Annotated, Any, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, TypeVar
 from zlib import crc32
 
 import msgspec
@@ -29,7 +29,7 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Pause, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Mode, Options, Pattern, Pause, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
@@ -544,6 +544,8 @@ class Handoff(Role["EventualOptions"]):
 
 class EventualOptions(Options, frozen=True):
     """How replicas resolve conflicts, and how they exchange writes."""
+
+    only_in: ClassVar = {"stamps": Mode("conflict", "last-writer-wins"), "handoff_retry": Mode("handoff", value=True)}
 
     conflict: Literal["last-writer-wins", "siblings"] = "last-writer-wins"
     """Of concurrent writes, "last-writer-wins" keeps the newest. "siblings" keeps all until the next write. Sets and

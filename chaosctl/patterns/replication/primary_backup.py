@@ -23,7 +23,7 @@ copied yet; the old primary counts them when it returns (event `discarded`). In 
 themselves, which is wrong in a partition.
 """
 
-from typing import Any, Literal, NamedTuple
+from typing import Any, ClassVar, Literal, NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
@@ -32,6 +32,7 @@ from chaosctl.node.pattern import (
     AlwaysAnswering,
     Duration,
     Interval,
+    Mode,
     Options,
     Pattern,
     Timeout,
@@ -413,6 +414,8 @@ def highest_sequence(entries: Entries) -> int:
 
 class PrimaryBackupOptions(Options, frozen=True):
     """When the primary confirms a write."""
+
+    only_in: ClassVar = {"lag": Mode("mode", "asynchronous")}
 
     mode: Literal["synchronous", "asynchronous"] = "synchronous"
     """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""

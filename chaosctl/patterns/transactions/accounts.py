@@ -13,8 +13,10 @@ The legs of a request add up to zero, so the checks can tell when a pattern crea
 commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
 """
 
+from typing import ClassVar
+
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import DatabaseOptions
+from chaosctl.node.pattern import DatabaseOptions, Mode
 from chaosctl.node.role import Database, Role, Transaction
 from chaosctl.patterns.transactions.events import BranchCommitted, Effects, Prepared
 
@@ -76,6 +78,8 @@ SWARM: dict[str, list[int | str]] = {
 
 class AccountOptions(DatabaseOptions, frozen=True):
     """The accounts of a bank or a shop."""
+
+    only_in: ClassVar = {"units": Mode("items")}
 
     accounts: int = 10
     """Number of accounts a0, a1, ..., spread over the nodes that store them."""

@@ -20,7 +20,7 @@ no request that needs two nodes succeeds.
 """
 
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 import msgspec
 
@@ -31,6 +31,7 @@ from chaosctl.node.pattern import (
     AlwaysAnswering,
     BrokerKind,
     BrokerSync,
+    Mode,
     Pattern,
     Placement,
     Timeout,
@@ -495,6 +496,8 @@ class Broker(Role["MessageTransactionOptions"]):
 
 class MessageTransactionOptions(AccountOptions, frozen=True):
     """The accounts, the broker, and the timeouts of the protocol."""
+
+    only_in: ClassVar = {**AccountOptions.only_in, "broker_sync": Mode("broker", "redis")}
 
     broker: BrokerKind = "embedded"
     """"embedded", or a real "redis" server."""

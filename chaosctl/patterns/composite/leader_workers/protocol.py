@@ -10,13 +10,13 @@ hot standby gets every change of the table at once, and a cold one gets the whol
 """
 
 from collections.abc import Sequence
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, ClassVar, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import Duration, Interval, Timeout
+from chaosctl.node.pattern import Duration, Interval, Mode, Timeout
 from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
@@ -407,6 +407,8 @@ class Started(Event):
 
 class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """Who takes over, and how long tasks and messages take."""
+
+    only_in: ClassVar = {"checkpoint": Mode("standby", "cold"), "start_cost": Mode("standby", "cold")}
 
     standby: Literal["none", "hot", "cold"] = "hot"
     """"hot" receives every change at once, "cold" a copy at each `checkpoint`. "none": no standby."""

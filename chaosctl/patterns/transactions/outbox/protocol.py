@@ -5,12 +5,13 @@ Clients' messages are in accounts.py.
 """
 
 from enum import StrEnum
+from typing import ClassVar
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Timeout
+from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Mode, Timeout
 from chaosctl.node.tables import Changes, Cursor
 from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
@@ -231,6 +232,8 @@ class OutboxOptions(AccountOptions, frozen=True):
 
     To test the reconciler, an operator can `damage` a row (`kind`: missing, missing-source, duplicate or amount).
     """
+
+    only_in: ClassVar = {**AccountOptions.only_in, "broker_sync": Mode("broker", "redis")}
 
     broker: BrokerKind = "embedded"
     """"embedded" sends messages directly. "redis" sends them through a real server."""
