@@ -21,11 +21,14 @@ Aguilera, "On the Quality of Service of Failure Detectors" (2002), figure 6, for
 import math
 from collections import deque
 from statistics import NormalDist, fmean
-from typing import Literal, Protocol
+from typing import ClassVar, Literal, Protocol
 
 from chaosctl.node.event import Event
-from chaosctl.node.pattern import Interval, Options, Timeout
+from chaosctl.node.pattern import Interval, Mode, Options, Timeout
 from chaosctl.node.role import Role
+
+PHI_THRESHOLD = 8.0
+"""Phi accrual: the level of suspicion that counts. Cassandra and Akka have the same default."""
 
 GAP_WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
@@ -43,19 +46,37 @@ class DetectorOptions(Options, frozen=True):
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
     suspect: Timeout = 0.25
     """With "fixed": time without a heartbeat until a node is suspected."""
-    phi: float = 8.0
-    """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
 
 
 class NfdOptions(DetectorOptions, frozen=True):
-    """Also offers NFD-S. It needs numbered heartbeats, which only the pattern `failure-detector` sends."""
+    """For the pattern `failure-detector`, which compares the rules. Only its numbered heartbeats allow NFD-S."""
+
+    only_in: ClassVar = {"phi": Mode("detector", "phi-accrual"), "shift": Mode("detector", "nfd-s")}
 
     detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # Adds a choice.
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
+    phi: float = PHI_THRESHOLD
+    """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
     shift: Timeout = 0.1
     """With "nfd-s": how late a heartbeat may be."""
+
+
+class SuspicionOptions(Protocol):
+    """The options that a detector needs from the pattern that hosts it. Most patterns extend `DetectorOptions`."""
+
+    @property
+    def heartbeat(self) -> float:
+        """Seconds between heartbeats."""
+
+    @property
+    def detector(self) -> str:
+        """The name of the rule."""
+
+    @property
+    def suspect(self) -> float:
+        """Seconds of silence that the rule "fixed" allows."""
 
 
 class FailureDetector(Protocol):
@@ -127,12 +148,13 @@ class NfdS:
         self.fresh_until = (self.highest_number + 1) * self.period + self.shift
 
 
-def make_detector(options: DetectorOptions, now: float) -> FailureDetector:
+def make_detector(options: SuspicionOptions, now: float) -> FailureDetector:
     """Return the rule that the options name."""
     if isinstance(options, NfdOptions) and options.detector == "nfd-s":
         return NfdS(options.heartbeat, options.shift, now)
     if options.detector == "phi-accrual":
-        return PhiAccrual(options.phi, options.heartbeat, now)
+        threshold = options.phi if isinstance(options, NfdOptions) else PHI_THRESHOLD
+        return PhiAccrual(threshold, options.heartbeat, now)
     return FixedTimeout(options.suspect, now)
 
 
@@ -159,7 +181,7 @@ class Suspicion:
     the majority, for example), and emits nothing.
     """
 
-    def __init__(self, role: Role[DetectorOptions], node: str | None = None) -> None:
+    def __init__(self, role: Role[SuspicionOptions], node: str | None = None) -> None:
         self.role = role
         self.node = node
         self.was_suspected = False  # The last result of `is_suspected`.

@@ -10,13 +10,13 @@ hot standby gets every change of the table at once, and a cold one gets the whol
 """
 
 from collections.abc import Sequence
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, ClassVar, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import Duration, Interval, Timeout
+from chaosctl.node.pattern import Duration, Interval, Mode, Timeout
 from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
@@ -408,6 +408,8 @@ class Started(Event):
 class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """Who takes over, and how long tasks and messages take."""
 
+    only_in: ClassVar = {"checkpoint": Mode("standby", "cold"), "start_cost": Mode("standby", "cold")}
+
     standby: Literal["none", "hot", "cold"] = "hot"
     """"hot" receives every change at once, "cold" a copy at each `checkpoint`. "none": no standby."""
     switch: Literal["automatic", "manual", "election"] = "automatic"
@@ -418,8 +420,6 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """With "cold": time between copies."""
     start_cost: Duration = 0.2
     """With "cold": how long the standby needs to start before it can take over."""
-    load_rate: Annotated[int, msgspec.Meta(ge=1)] = 10_000
-    """With "cold": tasks per second that the standby then loads from its copy."""
     work: Duration = 0.01
     """How long a worker needs for a task."""
     assign_cost: Duration = 0.0

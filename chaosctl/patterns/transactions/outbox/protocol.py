@@ -5,12 +5,13 @@ Clients' messages are in accounts.py.
 """
 
 from enum import StrEnum
+from typing import ClassVar
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Timeout
+from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Mode, Timeout
 from chaosctl.node.tables import Changes, Cursor
 from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
@@ -232,14 +233,14 @@ class OutboxOptions(AccountOptions, frozen=True):
     To test the reconciler, an operator can `damage` a row (`kind`: missing, missing-source, duplicate or amount).
     """
 
+    only_in: ClassVar = {**AccountOptions.only_in, "broker_sync": Mode("broker", "redis")}
+
     broker: BrokerKind = "embedded"
     """"embedded" sends messages directly. "redis" sends them through a real server."""
     broker_sync: BrokerSync = "default"
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
     confirms them ("always").
     """
-    in_transit: Timeout = 1.0
-    """With "redis": how long an acknowledged message may take before it counts as missing."""
 
     limit: int = 0
     """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
@@ -258,3 +259,8 @@ class OutboxOptions(AccountOptions, frozen=True):
     def forward_timeout(self) -> float:
         """How long a node waits for the answer to a request that it forwards, in seconds."""
         return 2 * self.retry
+
+    @property
+    def transit_timeout(self) -> float:
+        """How long a message that a broker has acknowledged may take before it counts as missing, in seconds."""
+        return 10 * self.retry
