@@ -1,6 +1,6 @@
 """Reproduce published findings about real systems, and write them into the table of docs/results.md.
 
-    python scripts/write_findings.py          # every experiment with a `source` whose servers are installed
+    python scripts/write_findings.py          # every one of FINDINGS whose servers are installed
     python scripts/write_findings.py redis    # only those whose names contain this word
 
 Each is run once, and then its control. A row is written as soon as both have ended as their files expect.
@@ -12,7 +12,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -37,27 +37,90 @@ HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "cont
 FindingT = TypeVar("FindingT")
 
 
-def findings() -> dict[str, Experiment]:
-    """Return the built-in experiments that cite a source."""
-    found = {name: load_file(library.find_experiment(name), catalogue()) for name in library.experiment_names()}
-    return {name: experiment for name, experiment in found.items() if experiment.expect.source}
+class Finding(NamedTuple):
+    """A published bug that a built-in experiment reproduces."""
+
+    control: str
+    """The built-in experiment whose settings prevent the bug."""
+    title: str
+    link: str
 
 
-def repeat(name: str, experiment: Experiment) -> list[str] | None:
+FINDINGS = {
+    "etcd/lock-lease": Finding(
+        "etcd/lock-tokens", "Jepsen: etcd 3.4.3 (2020)", "https://jepsen.io/analyses/etcd-3.4.3"
+    ),
+    "etcd/serializable": Finding(
+        "etcd/partition", "Jepsen: etcd 3.4.3 (2020)", "https://jepsen.io/analyses/etcd-3.4.3"
+    ),
+    "galera/lost-update": Finding(
+        "galera/snapshot-isolation",
+        "Jepsen: MariaDB Galera Cluster 12.1.2 (2026)",
+        "https://jepsen.io/analyses/mariadb-galera-cluster-12.1.2",
+    ),
+    "galera/stale": Finding(
+        "galera/sync-wait",
+        "Jepsen: MariaDB Galera Cluster 12.1.2 (2026)",
+        "https://jepsen.io/analyses/mariadb-galera-cluster-12.1.2",
+    ),
+    "mariadb/repeatable-read": Finding(
+        "mariadb/snapshot-isolation", "Jepsen: MySQL 8.0.34 (2023)", "https://jepsen.io/analyses/mysql-8.0.34"
+    ),
+    "nats/power-cut": Finding(
+        "nats/power-cut-always", "Jepsen: NATS 2.12.1 (2025)", "https://jepsen.io/analyses/nats-2.12.1"
+    ),
+    "postgresql/asynchronous": Finding(
+        "postgresql/synchronous",
+        "PostgreSQL: synchronous replication",
+        "https://www.postgresql.org/docs/current/warm-standby.html#SYNCHRONOUS-REPLICATION",
+    ),
+    "postgresql/long-fork": Finding(
+        "postgresql/reads-on-primary",
+        "Jepsen: Amazon RDS for PostgreSQL 17.4 (2025)",
+        "https://jepsen.io/analyses/amazon-rds-for-postgresql-17.4",
+    ),
+    "postgresql/repeatable-read": Finding(
+        "postgresql/serializable", "Jepsen: PostgreSQL 12.3 (2020)", "https://jepsen.io/analyses/postgresql-12.3"
+    ),
+    "rabbitmq/mirrored": Finding(
+        "rabbitmq/quorum", "Jepsen: RabbitMQ (2014)", "https://aphyr.com/posts/315-call-me-maybe-rabbitmq"
+    ),
+    "redis-sentinel/partition": Finding(
+        "redis-sentinel/min-replicas", "Jepsen: Redis (2013)", "https://aphyr.com/posts/283-jepsen-redis"
+    ),
+    "redis-sentinel/power-cut": Finding(
+        "redis-sentinel/power-cut-always",
+        "Redis persistence",
+        "https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/",
+    ),
+    "zookeeper/old-leader": Finding(
+        "zookeeper/write-first",
+        "ZOOKEEPER-1675: make sync a quorum operation",
+        "https://issues.apache.org/jira/browse/ZOOKEEPER-1675",
+    ),
+    "zookeeper/stale": Finding(
+        "zookeeper/sync",
+        "ZooKeeper's consistency guarantees",
+        "https://zookeeper.apache.org/doc/r3.8.0/zookeeperProgrammers.html#ch_zkGuarantees",
+    ),
+}
+"""By experiment."""
+
+
+def repeat(name: str, finding: Finding) -> list[str] | None:
     """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
-    report, control_report = _run(name), _run(experiment.expect.control)
+    report, control_report = _run(name), _run(finding.control)
     if report is None or control_report is None:
         return None
-    control = load_file(library.find_experiment(experiment.expect.control), catalogue())
-    title, _, link = experiment.expect.source.rpartition(" ")
+    experiment, control = (load_file(library.find_experiment(each), catalogue()) for each in (name, finding.control))
     return [
         f"`{name}`",
         report["versions"]["system"],
         _setting(experiment, control),
         _faults(Path(report["folder"])),
         _outcome(report),
-        f"{_setting(control, experiment, experiment.expect.control)}: {_outcome(control_report)}",
-        f"[{title}]({link})",
+        f"{_setting(control, experiment, finding.control)}: {_outcome(control_report)}",
+        f"[{finding.title}]({finding.link})",
     ]
 
 
@@ -117,10 +180,10 @@ def _line(cells: list[str]) -> str:
     return f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |"
 
 
-def _missing_software(name: str, experiment: Experiment) -> str:
+def _missing_software(name: str, finding: Finding) -> str:
     """Return what this machine lacks to run a finding and its control, or ""."""
     try:
-        for each in (name, experiment.expect.control):
+        for each in (name, finding.control):
             load_plan(library.find_experiment(each), seed=0, overrides=(), simulate=False).subject.check_machine()
     except (MissingRequirement, BadInput) as error:  # The files are valid, but an option may need a newer server.
         return str(error)
@@ -151,7 +214,7 @@ def repeat_all(
 
 
 def main(word: str = "") -> None:
-    repeat_all(findings(), word, _missing_software, repeat, write)
+    repeat_all(FINDINGS, word, _missing_software, repeat, write)
 
 
 if __name__ == "__main__":

@@ -306,10 +306,8 @@ def test_findings_in_applications_have_valid_files_and_a_row():
 
 @pytest.mark.thorough
 def test_published_findings_name_their_source_and_a_control():
-    findings = write_findings.findings()
-    assert all(re.search(r"\S https://\S+$", experiment.expect.source) for experiment in findings.values())
-    assert {experiment.expect.control for experiment in findings.values()} <= set(library.experiment_names()) - set(
-        findings
-    )
+    findings = write_findings.FINDINGS
+    assert all(finding.link in library.find_experiment(name).read_text("utf-8") for name, finding in findings.items())
+    assert {finding.control for finding in findings.values()} <= set(library.experiment_names()) - set(findings)
     table = write_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) <= set(findings), "make findings"
