@@ -79,7 +79,7 @@ def _downtimes_ms(min_ms: int, max_ms: int, trials: int, wait_ms: int) -> list[f
 
 def _downtime_ms(recording: Recording) -> float:
     """Return the time from the crash until a node sees the next leader, or infinity if none does."""
-    crash_ns = next(row.time for row in recording.faults if row.kind == "crash" and row.phase == "applied")
+    crash_ns = next(row.time for row in recording.faults if row.is_crash_start and row.phase == "applied")
     elections = [row for row in recording.events if row.event == "became_leader" and row.time < crash_ns]
     old_term = max(row.fields["term"] for row in elections)
     for row in recording.events:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.faults import FAULTS
 from chaosctl.node.calls import AnsweredEarly
 from chaosctl.node.vocabulary import event_names
 from chaosctl.node.wire import tag_of
@@ -28,8 +29,8 @@ PACKAGES = (
     "node",
     "patterns",
     "experiment",
-    "analysis",
     "faults",
+    "analysis",
     "runner",
     "search",
     "reports",
@@ -238,3 +239,23 @@ def test_pattern_has_checks_broken_variants_and_experiments(name: str) -> None:
 
     tested_variants = {experiment["system"].get("broken") for experiment in experiments}
     assert set(pattern.broken) <= tested_variants
+
+
+def test_no_code_outside_the_faults_knows_a_kind_by_its_name() -> None:
+    """A comparison with "crash", or `getattr` on a fault, would escape mypy, and a new kind would have to be added."""
+
+    def is_about_a_fault(node: ast.expr) -> bool:
+        return bool(re.search(r"(fault|row)\w*(\.kind|\[.kind.\]|\.get\(.kind.\))", ast.unparse(node)))
+
+    places = []
+    for path, node in nodes_of_type(ast.Compare, ast.Match, ast.Call):
+        match node:
+            case ast.Compare(left=subject) | ast.Match(subject=subject) if is_about_a_fault(subject):
+                is_wrong = any(isinstance(each, ast.Constant) and each.value in FAULTS for each in ast.walk(node))
+            case ast.Call(func=ast.Name(id="getattr" | "hasattr"), args=[subject, *_]):
+                is_wrong = ast.unparse(subject).endswith("fault")
+            case _:
+                is_wrong = False
+        if is_wrong and not path.is_relative_to(SOURCE / "faults"):
+            places.append(f"{path}:{node.lineno}")
+    assert not places

@@ -29,6 +29,7 @@ from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
@@ -194,7 +195,7 @@ def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
         experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
     except BadInput:
         return True  # `_load_columns` reports this error, together with those of the other columns.
-    return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
+    return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
 
 
 def _report_to_github(document: CompareDocument, experiment: Path) -> None:

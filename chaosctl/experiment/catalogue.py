@@ -72,6 +72,10 @@ class Catalogue:
     """Whether the experiment is loaded to judge a recorded run. A user's file that only starts the system must then not
     be executed."""
 
+    def runs_programs(self, kind: object) -> bool:
+        """Return whether a value in a parsed file is a kind of fault that runs programs of the user."""
+        return isinstance(kind, str) and kind in self.faults and bool(self.load_fault(kind).program_keys)
+
     @property
     def all_checks(self) -> tuple[str, ...]:
         """Every valid name of a check. The user's own Paxos, for example, may name those of "paxos"."""

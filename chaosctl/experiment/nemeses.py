@@ -65,13 +65,21 @@ class _Window(NamedTuple):
     period_s: float
 
 
-def untimed_faults(nemeses: Sequence[str], node_count: int) -> list[TomlTable]:
+class UntimedFault(NamedTuple):
+    """A fault of a nemesis, before it has a window."""
+
+    nemesis: str
+    table: TomlTable
+
+
+def untimed_faults(nemeses: Sequence[str], node_count: int) -> list[UntimedFault]:
     """Return the faults of these nemeses in the order of NEMESES. Raises BadInput for an unknown name."""
     for name in nemeses:
         if name not in NEMESES:
             raise BadInput(f"--nemesis: {unknown_name_text('nemesis', name, NEMESES)}")
 
-    return [fault for nemesis in NEMESES if nemesis in nemeses for fault in _faults_of(nemesis, node_count)]
+    chosen = [nemesis for nemesis in NEMESES if nemesis in nemeses]
+    return [UntimedFault(nemesis, table) for nemesis in chosen for table in _faults_of(nemesis, node_count)]
 
 
 def default_slot_s(fault_count: int, time_limit_s: float) -> float:
@@ -83,13 +91,13 @@ def default_slot_s(fault_count: int, time_limit_s: float) -> float:
     return time_limit_s / (slots_per_round * rounds)
 
 
-def schedule_faults(faults: list[TomlTable], slot_s: float, time_limit_s: float) -> list[TomlTable]:
+def schedule_faults(faults: list[UntimedFault], slot_s: float, time_limit_s: float) -> list[TomlTable]:
     """Give each fault its window, for as many rounds as fit. Raises BadInput if not even one round does."""
     slots_per_round = SLOTS_PER_FAULT * len(faults)
     round_s = slots_per_round * slot_s
     available_s = time_limit_s * ROUNDING_TOLERANCE
     if round_s > available_s:
-        names = ", ".join(fault["name"] for fault in faults)
+        names = ", ".join(fault.table["name"] for fault in faults)
         raise BadInput(
             f"--nemesis-interval: {names} take {duration_text(slot_s)} each,"
             f" with pauses of the same length. Use --time-limit {round_s:g} or more."
@@ -101,11 +109,11 @@ def schedule_faults(faults: list[TomlTable], slot_s: float, time_limit_s: float)
     first_round_at_s = max(0.0, time_limit_s - rounds * slots_per_round * slot_s)
 
     tables: list[TomlTable] = []
-    for index, fault in enumerate(faults):
+    for index, (nemesis, fault) in enumerate(faults):
         slots_before = SLOTS_PER_FAULT * index + 1  # Those of the earlier faults, and this fault's own gap.
         start_s = round(first_round_at_s + slots_before * slot_s, 3)
         window = _Window(start_s, length_s=slot_s, period_s=slots_per_round * slot_s)
-        if fault["kind"] == "crash":
+        if nemesis == "kill":
             tables += _timed_crashes(fault, window)
         else:
             tables.append(_timed_fault(fault, window))

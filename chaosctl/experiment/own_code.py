@@ -40,6 +40,12 @@ def read_own_code(data: TomlTable, subject_keys: Sequence[str], diagnostics: Dia
     """
     files = _files_at(data, (*ALL_KEYS, *subject_keys))
     if not files:
+        folder = data.get("code_folder")
+        # chaosctl writes an absolute folder into saved files, and `--set` may have replaced the only Python file.
+        if isinstance(folder, str) and not os.path.isabs(folder) and not diagnostics.override_by_path:
+            diagnostics.add(
+                ("code_folder",), "has no effect, because the experiment names no Python file.", at_key=True
+            )
         return UserCode()
     folder = _code_folder(data, diagnostics.file, list(files.values()))
     data["code_folder"] = str(folder)

@@ -3,11 +3,11 @@
 Its nodes are written against chaosctl's own library, so chaosctl can model their disks and processors, and verify them.
 """
 
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.model import Experiment, Placement, SystemTable, Table, TableWithOptions
+from chaosctl.experiment.model import ExpectTable, Experiment, Placement, SystemTable, Table, TableWithOptions
 from chaosctl.experiment.values import Duration
 from chaosctl.node.pattern import Pattern
 
@@ -87,6 +87,15 @@ class VerifyTable(Table):
     number of states that you can compare with other model checkers."""
 
 
+class PatternExpect(ExpectTable):
+    """The expected result of a pattern."""
+
+    runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
+    """Where the experiment can run. If you exclude a runtime, give the reason in `why`."""
+    why: str = ""
+    """Why `runtimes` excludes a runtime. Whoever tries that runtime gets this text."""
+
+
 class PatternExperiment(Experiment):
     """A file with `system.pattern`."""
 
@@ -94,6 +103,7 @@ class PatternExperiment(Experiment):
     noun = "a pattern"
 
     system: PatternSystem
+    expect: PatternExpect = PatternExpect.model_construct()
     disk: DiskTable = DiskTable.model_construct()
     """Speed of disks."""
     cpu: CpuTable | None = None

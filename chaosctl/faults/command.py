@@ -1,14 +1,18 @@
 """The `command` fault: the user's own programs start and end a disturbance."""
 
+from collections.abc import Iterator
 from typing import Literal
 
 from pydantic import Field
 
+from chaosctl.experiment.model import Need, Requirement
 from chaosctl.experiment.values import Duration
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
+from chaosctl.faults.wording import Names
 
 
 class Command(Fault):
@@ -16,6 +20,9 @@ class Command(Fault):
 
     chaosctl also runs `end` if you stop the run, or if chaosctl itself is killed. No shell is involved.
     """
+
+    program_keys = ("start", "end")
+    is_told_as_event = True
 
     kind: Literal["command"] = "command"
     start: list[str] = Field(min_length=1)
@@ -25,14 +32,14 @@ class Command(Fault):
     timeout: Duration = Field(10.0, gt=0)
     """How long each of the two commands may take."""
 
+    def requirements(self) -> Iterator[Requirement]:
+        yield Requirement("kind", Need.USER_PROGRAMS)
+
     def target_kinds(self) -> tuple[str, ...]:
         """Return no kinds of target: the command chooses its own."""
         return ()
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:  # noqa: ARG002 - it has no target.
-        occurrence.details = {"start": self.start}
-        if self.end:
-            occurrence.details["end"] = self.end
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
         return None
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -47,3 +54,6 @@ class Command(Fault):
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Run `end` once `start` has finished."""
         nodes.control.end_command(occurrence.number)
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f'the command "{" ".join(self.start)}" runs'

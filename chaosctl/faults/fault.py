@@ -1,15 +1,24 @@
 """`Fault`, the base class of every `kind` in a `[[faults]]` table.
 
-To write a kind, start from `NodeFault` or `LinkFault`, which already resolve the target.
+A kind is one class. It has the keys of its table, and says what it needs from the system, what it does, what checks may
+conclude from it, and how reports describe it. No other code knows the kind's name. To write one, start from `NodeFault`
+or `LinkFault`, which already resolve the target.
 """
 
-from typing import ClassVar
+from collections.abc import Collection, Iterator
+from typing import ClassVar, Literal, Self
 
-from chaosctl.experiment.model import FaultTable, When
+from chaosctl.experiment.model import Contradiction, FaultTable, When
+from chaosctl.experiment.targets import Target, target_entries
+from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
+from chaosctl.faults.wording import LifelineNotes, Names
 from chaosctl.node.messages import PointAction
+
+BESIDE_TAKEOVER = 'does not go with until = "takeover". Remove this key.'
 
 
 class Fault(FaultTable):
@@ -27,6 +36,25 @@ class Fault(FaultTable):
 
     With "report" it only tells the runner, which applies the fault. With "crash" or "stall" it acts by itself.
     """
+
+    stops_node_as: ClassVar[Literal["", "down", "paused"]] = ""
+    """The state of its targets while it is active, if they do nothing at all then."""
+    hinders_node: ClassVar[bool] = False
+    """Whether it hinders its targets themselves, and not their network. They then need not answer requests."""
+    silences_node: ClassVar[bool] = False
+    """Whether it can keep a node from reaching the others, so that they would replace a leader."""
+    may_meet_no_traffic: ClassVar[bool] = False
+    """Whether default plans aim it at links before they know which ones are used. If a link is not, the report lists
+    the fault as not tried. Any other fault without an effect makes the verdict `unknown`."""
+
+    noun: ClassVar[str] = ""
+    """What a sentence calls it, as in "the delay ends". Default: its kind, followed by "fault"."""
+    end_verb: ClassVar[str] = "ends"
+    is_told_as_event: ClassVar[bool] = False
+    """Whether its sentence tells of one moment, as "n2 crashes" does, and not of a state that lasts."""
+    lifeline_notes: ClassVar[LifelineNotes | None] = None
+
+    # What it does.
 
     def ends_at(self) -> When | None:
         """Return the trigger that ends the fault, if it has one."""
@@ -49,3 +77,54 @@ class Fault(FaultTable):
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """End the fault."""
+
+    def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
+        """Return a copy that leaves nothing to chance: it has the nodes and the length that one occurrence had."""
+        target = chosen_nodes(self.target, hit.targets, regions)
+        return self.model_copy(update={"target": target, "duration": self.duration and length})
+
+    # What reports say.
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        """Return what an occurrence does, such as "n2 is paused", without times or a capital letter.
+
+        A kind that returns "" is described by its name.
+        """
+        return ""
+
+    def remark(self, hit: Hit, label: str) -> str:
+        """Return what a diagram notes beside a message with this label that the fault has hit."""
+        return self.kind
+
+    def is_aimed_at_messages(self, hit: Hit) -> bool:
+        """Return whether it hits only certain messages, which the user therefore expects to be sent."""
+        return False
+
+    def message_limit(self) -> int | None:
+        """Return how many messages it is to hit, or None if it has no such limit."""
+        return None
+
+    def advice_for_effect(self) -> str:
+        """Return how to let it affect something next time, in a sentence without a full stop."""
+        return "Let it last longer, or change its target"
+
+
+def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[str]) -> Target | None:
+    """Return the `nodes` that an occurrence has chosen, in place of what the file has `written`.
+
+    "leader" and "all" stay, because they still fit when earlier faults are gone. A region stays too, because it means
+    more than its nodes.
+    """
+    if not nodes or written in (None, "leader", "all"):
+        return written
+    return written if any(entry in regions for entry in target_entries(written)) else list(nodes)
+
+
+def takeover_contradictions(fault: Fault, *, silences_target: bool = True) -> Iterator[Contradiction]:
+    """Yield what keeps a fault with `until = "takeover"` from hitting the leader until another node leads."""
+    if not fault.is_failover():
+        return
+    if fault.target != "leader" or not silences_target:
+        yield Contradiction("until", 'needs a crash, a pause or an isolation with target = "leader".')
+    if fault.when is not None:
+        yield Contradiction("when", BESIDE_TAKEOVER)

@@ -7,18 +7,35 @@ there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (
 half-open and status can pick such a message out of its stream (`can_hit_one_message`).
 """
 
-from collections.abc import Callable
-from typing import Any, Literal, Self
+import sys
+from collections.abc import Callable, Collection, Iterator
+from typing import Any, ClassVar, Literal, Self
 
-from pydantic import ConfigDict, Field, field_validator, model_validator
+from pydantic import ConfigDict, Field, field_validator
 
 from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import Latency, Match, When
+from chaosctl.experiment.model import (
+    DISTRIBUTIONS,
+    Constant,
+    Contradiction,
+    Exponential,
+    Latency,
+    Lognormal,
+    Match,
+    Need,
+    Requirement,
+    Uniform,
+    When,
+    means_clients,
+)
 from chaosctl.experiment.targets import Target, TargetField, target_names
-from chaosctl.experiment.toml.dump import as_written
-from chaosctl.experiment.values import Duration, DurationRange, Range, Share
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.faults import check_end, check_message_filter, check_when
+from chaosctl.experiment.validation.scope import Scope
+from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault
+from chaosctl.faults.fault import Fault, chosen_nodes
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage, smtp_code
 from chaosctl.faults.network.network import TCP_DATA
@@ -34,6 +51,8 @@ from chaosctl.faults.targets import (
     resolve_target,
     sort_nodes,
 )
+from chaosctl.faults.wording import Names, name_nodes
+from chaosctl.support.text import space_units
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_BURST_NS = 10 * NS_PER_S
@@ -49,6 +68,11 @@ class LinkFault(Fault):
     """
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
+
+    needs_connections: ClassVar[bool] = False
+    """Whether it acts on TCP connections, which only services have."""
+    needs_packets: ClassVar[bool] = False
+    """Whether, between the nodes of a service, it affects single IP packets. A TCP proxy cannot apply such a fault."""
 
     source: TargetField | None = Field(None, alias="from")
     """The senders: nodes, a region with its clients, `clients`, or one client such as `c1`. Default: every sender."""
@@ -70,21 +94,59 @@ class LinkFault(Fault):
             return match.model_copy(update={"count": 1})
         return match
 
-    @model_validator(mode="after")
-    def _check_one_selector(self) -> Self:
+    @property
+    def message_type(self) -> str | None:
+        """The type or the label of the messages that it selects, in `message` or in `match`."""
+        return self.match.message if self.match else self.message
+
+    @property
+    def selects_messages(self) -> bool:
+        """Whether it selects among the messages on its links."""
+        return self.message is not None or self.match is not None
+
+    @property
+    def affects_clients(self) -> bool:
+        """Whether it applies to the requests of a service's clients, and not to the traffic between the nodes.
+
+        It does if it names only clients at one end. It also does if it selects messages, because chaosctl sees no
+        single messages between the nodes.
+        """
+        ends = [end for end in (self.source, self.dest) if end is not None]
+        return self.selects_messages or any(all(map(means_clients, target_names(end))) for end in ends)
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         has_from_or_to = self.source is not None or self.dest is not None
         selectors = [self.target is not None, has_from_or_to, self.match is not None]
         if selectors.count(True) > 1:
-            raise ValueError("choose messages either by `target`, by `from` and `to`, or by `match`.")
+            yield Contradiction("", "choose messages either by `target`, by `from` and `to`, or by `match`.")
         if self.match is not None and self.message is not None:
-            raise ValueError("write the message type inside `match`: match = { message = ... }.")
-        return self
+            yield Contradiction("", "write the message type inside `match`: match = { message = ... }.")
+
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        if self.needs_connections:
+            yield Requirement("kind", Need.CONNECTIONS)
+
+    def check_names(self, scope: Scope, path: KeyPath) -> None:
+        check_end(scope, self.source, (*path, "from"), may_be_clients=True)
+        check_end(scope, self.dest, (*path, "to"), may_be_clients=True)
+        if self.message is not None:
+            scope.check_message(self.message, (*path, "message"), may_be_label=self.can_hit_one_message)
+        if self.match is not None:
+            check_message_filter(scope, self.match, (*path, "match"), may_be_label=self.can_hit_one_message)
+        if self.until is not None:
+            check_when(scope, self.until, (*path, "until"))
+
+    def holds_messages(self) -> bool:
+        """Return whether it keeps the messages on its links back until it ends."""
+        return False
 
     def target_kinds(self) -> tuple[str, ...]:
         return ("node", "service")
 
     def ends_at(self) -> When | None:
-        return self.until if isinstance(self.until, When) else None
+        return self.until
 
     def selects_only_its_trigger(self) -> bool:
         """Return whether the fault affects only the message that fires its trigger.
@@ -105,7 +167,6 @@ class LinkFault(Fault):
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
 
-        occurrence.details = self.details()
         is_on_link: _LinkFilter | None
         if self.match is not None:
             is_on_link = self._aim_by_match(self.match, occurrence, control)
@@ -115,14 +176,14 @@ class LinkFault(Fault):
             is_on_link = self._aim_by_from_and_to(occurrence, control)
         if is_on_link is None:
             return "its target was empty"
-        wanted_type = self.match.message if self.match else self.message
+        wanted_type = self.message_type
 
         def matches(source: str, dest: str, message_type: str) -> bool:
             return wanted_type in (None, message_type) and is_on_link(source, dest)
 
         effect = Effect(matches)
         if control.has_labels and self.can_hit_one_message:
-            occurrence.label = wanted_type
+            occurrence.wanted_label = wanted_type
             effect.selects_by_label = wanted_type is not None
         if self.match is not None:
             effect.skip = self.match.nth - 1
@@ -136,19 +197,66 @@ class LinkFault(Fault):
         """Set the fields of `effect` for this kind of fault. Subclasses must implement it."""
         raise NotImplementedError
 
-    def details(self) -> dict[str, Any]:
-        """Return the fault's own keys as the experiment wrote them, for faults.jsonl."""
-        common_keys = {*Fault.model_fields, "until"} if self.ends_at() else Fault.model_fields
-        return {key: value for key, value in as_written(self).items() if key not in common_keys}
+    def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
+        source, dest = chosen_nodes(self.source, hit.sources, regions), chosen_nodes(self.dest, hit.dests, regions)
+        return super().fixed_to(hit, length, regions).model_copy(update={"source": source, "dest": dest})
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        """Return which messages it affects, and how.
+
+        The clause has three parts:
+
+            30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
+            _messages_phrase               link_phrase              effect_phrase
+        """
+        effect = self.effect_phrase()
+        are = "is" if self.message_limit() == 1 else "are"
+        return effect and f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {effect}"
+
+    def effect_phrase(self) -> str:
+        """Return what becomes of a message, such as "lost". A kind that returns "" is described by its name."""
+        return ""
+
+    def share(self) -> float:
+        """Return the share of the selected messages that it affects."""
+        return 1.0
+
+    def link_phrase(self, hit: Hit, names: Names) -> str:
+        """Return who sends and receives the messages: " from n1 to the leader", " between nodes"."""
+        if hit.sources and set(hit.sources) == set(hit.dests):
+            is_everywhere = set(hit.sources) == set(names.all_nodes)
+            return " between nodes" if is_everywhere else f" between {name_nodes(hit.sources)}"
+        match = self.match or Match()
+        source = name_nodes(hit.sources) or _name_in_match(match.source, names)
+        dest = name_nodes(hit.dests) or _name_in_match(match.dest, names)
+        if source or dest:
+            return (source and f" from {source}") + (dest and f" to {dest}")
+        ends = [*hit.regions, *hit.targets]
+        return f" from and to {names.of(ends)}" if ends else ""
+
+    def is_aimed_at_messages(self, hit: Hit) -> bool:
+        return self.selects_messages or bool(hit.label)
+
+    def message_limit(self) -> int | None:
+        return self.match.count if self.match else None
+
+    def advice_for_effect(self) -> str:
+        if self.share() < 1:
+            return "Raise its probability"
+        return "Change its `match`, or start it earlier" if self.match else super().advice_for_effect()
+
+    def _messages_phrase(self, hit: Hit) -> str:
+        """Return "messages", "one message" or '30 % of the "vote" messages'."""
+        message_type = hit.label or self.message_type
+        noun = f'"{message_type}" message' if message_type else "message"
+        count = self.message_limit()
+        messages = f"one {noun}" if count == 1 else f"{count or ''} {noun}s".lstrip()
+        return f"{self.share() * 100:g} % of the {messages}" if self.share() < 1 else messages
 
     def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
         """Aim the fault at a single message. The occurrence ends at once, or for a delay when that is over."""
         occurrence.targets = sort_nodes((message.source, message.dest), control)
-        occurrence.details = self.details() | {
-            "from": [message.source],
-            "to": [message.dest],
-            "message": message.label,
-        }
+        occurrence.sources, occurrence.dests, occurrence.label = [message.source], [message.dest], message.label
 
         effect = Effect.on_message(message)
         self.impose(effect)
@@ -164,8 +272,7 @@ class LinkFault(Fault):
     def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         occurrence.targets = resolve_target(target, control)
         regions = named_regions(target, control)
-        if regions:
-            occurrence.details["regions"] = regions
+        occurrence.regions = regions
         ends = frozenset(occurrence.targets + regions)
         return (lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)) if ends else None
 
@@ -181,9 +288,9 @@ class LinkFault(Fault):
             dests = resolve_ends(self.dest, control)
         occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
         if sources is not None:
-            occurrence.details["from"] = _names_of(sources, control)
+            occurrence.sources = _names_of(sources, control)
         if dests is not None:
-            occurrence.details["to"] = _names_of(dests, control)
+            occurrence.dests = _names_of(dests, control)
 
         def is_on_link(source: str, dest: str) -> bool:
             is_sender = sources is None or is_among(source, sources, control)
@@ -209,6 +316,8 @@ class Delay(LinkFault):
     """
 
     can_hit_one_message = True
+    may_meet_no_traffic = True
+    noun = "delay"
 
     kind: Literal["delay"] = "delay"
     amount: DurationRange | None = None
@@ -216,28 +325,59 @@ class Delay(LinkFault):
     latency: Latency | None = None
     """Draws the extra time from a distribution, in place of `amount`."""
 
-    @model_validator(mode="after")
-    def _check_amount(self) -> Self:
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if self.amount is not None and self.latency is not None:
-            raise ValueError("a delay has an `amount` or a `latency`, not both.")
+            yield Contradiction("", "a delay has an `amount` or a `latency`, not both.")
         if self.holds_messages() and self.duration is None and self.until is None:
-            raise ValueError('needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.')
-        return self
+            yield Contradiction(
+                "", 'needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.'
+            )
+
+    @field_validator("latency", mode="before")
+    @classmethod
+    def _read_distribution(cls, latency: Any) -> Any:
+        """Select the subclass in a recorded fault. In a file, the loader has done so, with better errors."""
+        if isinstance(latency, dict) and (model := DISTRIBUTIONS.get(str(latency.get("distribution")))):
+            return model.model_validate(latency)
+        return latency
 
     def holds_messages(self) -> bool:
         return self.amount is None and self.latency is None
 
     def impose(self, effect: Effect) -> None:
-        if self.holds_messages():
-            effect.held = True
-        elif self.amount is not None:
+        if self.amount is not None:
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
+        else:
+            effect.held = True
+
+    def effect_phrase(self) -> str:
+        match self.amount, self.latency:
+            case Range(low, high), _:
+                delay = duration_text(low) if low == high else f"{duration_text(low)} to {duration_text(high)}"
+            case _, Uniform(min=low, max=high):
+                delay = f"{duration_text(low)} to {duration_text(high)}"
+            case _, Constant(mean=mean):
+                delay = duration_text(mean)
+            case _, Exponential(mean=mean):
+                delay = f"{duration_text(mean)} on average"
+            case _, Lognormal(median=median):
+                delay = f"a median of {duration_text(median)}"
+            case _:
+                return "held back"
+        return f"delayed by {space_units(delay)}"
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return "held" if self.holds_messages() else "delayed"
 
 
 class Loss(LinkFault):
     """Loses some or all messages."""
+
+    needs_packets = True
+    noun = "loss"
 
     kind: Literal["loss"] = "loss"
     probability: Share = Field(1.0, gt=0, le=1)
@@ -246,9 +386,20 @@ class Loss(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.loss = self.probability
 
+    def share(self) -> float:
+        return self.probability
+
+    def effect_phrase(self) -> str:
+        return "lost"
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return "lost"
+
 
 class Duplicate(LinkFault):
     """Delivers some or all messages twice."""
+
+    needs_packets = True
 
     kind: Literal["duplicate"] = "duplicate"
     probability: Share = Field(1.0, gt=0, le=1)
@@ -257,19 +408,33 @@ class Duplicate(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.duplicate = self.probability
 
+    def share(self) -> float:
+        return self.probability
+
+    def effect_phrase(self) -> str:
+        return "delivered twice"
+
 
 class Reorder(LinkFault):
     """Delays some messages by up to `window`, so that later ones overtake them."""
 
+    needs_packets = True
+
     kind: Literal["reorder"] = "reorder"
     probability: Share = Field(0.5, gt=0, le=1)
     """Share of messages that are delayed."""
-    window: Duration = 0.01
+    window: Duration = Field(0.01, gt=0)
     """The longest delay. Each delay is between half of this time and all of it."""
 
     def impose(self, effect: Effect) -> None:
         effect.reorder = self.probability
         effect.delay = Range(self.window / 2, self.window).draw
+
+    def share(self) -> float:
+        return self.probability
+
+    def effect_phrase(self) -> str:
+        return "reordered"
 
 
 class Reset(LinkFault):
@@ -277,6 +442,8 @@ class Reset(LinkFault):
 
     can_hit_one_message = True
     needs_connections = True
+    may_meet_no_traffic = True
+    noun = "reset"
 
     kind: Literal["reset"] = "reset"
     probability: Share = Field(1.0, gt=0, le=1)
@@ -285,6 +452,11 @@ class Reset(LinkFault):
     burst: int | None = Field(None, ge=2)
     """Limits the fault to this many resets per link, within 10 s, at messages that belong to requests. New connections
     succeed in between, so a pool that leaks one connection per error runs empty."""
+
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        if self.burst is not None:
+            yield Requirement("burst", Need.LABELS)
 
     def extra_requests(self) -> int:
         return self.burst or 0
@@ -308,6 +480,15 @@ class Reset(LinkFault):
 
         effect.matches = matches
 
+    def share(self) -> float:
+        return self.probability
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f"connections{self.link_phrase(hit, names)} are reset{' at random' if self.probability < 1 else ''}"
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return "connection reset"
+
 
 class HalfOpen(LinkFault):
     """Makes `to` silently forget the connections that `from` has opened, as a firewall or a failover does.
@@ -317,13 +498,25 @@ class HalfOpen(LinkFault):
 
     can_hit_one_message = True
     needs_connections = True
+    may_meet_no_traffic = True
 
     kind: Literal["half-open"] = "half-open"
+
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        yield Requirement("kind", Need.STREAMS, "Use a partition with a power cut.")
+
+    @classmethod
+    def why_not_on_this_machine(cls) -> str:
+        return "" if sys.platform == "linux" else "only Linux tells whether a program uses keep-alive"
 
     def impose(self, effect: Effect) -> None:
         effect.forgets = True
         if effect.selects_by_label:
             effect.reset = 1.0  # The connection of that message is lost. `forgets` makes the loss silent.
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f"connections{self.link_phrase(hit, names)} are half-open"
 
 
 class Status(LinkFault):
@@ -337,19 +530,27 @@ class Status(LinkFault):
     """The HTTP status to respond with. For a mail, 408, 429 and 5xx become the SMTP code 451, and other statuses become
     554. An SMTP code such as 550 is used as it is."""
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
-        why_no_target = super().aim(occurrence, control)
-        label = occurrence.details.get("message") or occurrence.label
-        occurrence.details["status"] = smtp_code(self.status) if label == SMTP_MESSAGE else self.status
-        if label is None:  # Only the traffic will show whether the link carries requests or mails.
-            occurrence.details["mail_status"] = smtp_code(self.status)
-        return why_no_target
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        yield Requirement("kind", Need.LABELS)
 
     def impose(self, effect: Effect) -> None:
         effect.status = self.status
         effect.selects_by_label = True
         matches_link = effect.matches
         effect.matches = lambda source, dest, label: label != TCP_DATA and matches_link(source, dest, label)
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        label = hit.label or self.message_type or ""
+        # Without a label, only the traffic shows whether the link carries requests or mails.
+        for_mail = "" if label else f" (mails with {smtp_code(self.status)})"
+        return f"calls{self.link_phrase(hit, names)} are answered with status {self._code_for(label)}{for_mail}"
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return f"refused with {self._code_for(label)}"
+
+    def _code_for(self, label: str) -> int:
+        return smtp_code(self.status) if label == SMTP_MESSAGE else self.status
 
 
 class Bandwidth(LinkFault):
@@ -361,6 +562,16 @@ class Bandwidth(LinkFault):
 
     def impose(self, effect: Effect) -> None:
         effect.bandwidth = float(self.bytes_per_second)
+
+    def effect_phrase(self) -> str:
+        return f"limited to {self.bytes_per_second} bytes per second and link"
+
+
+def _name_in_match(name: str | None, names: Names) -> str:
+    """Name an end of `match`. A role is not replaced by a node, because the node that has it can change meanwhile."""
+    if name is None or name in names.all_nodes:
+        return name or ""
+    return "the leader" if name == "leader" else f"{name} nodes"
 
 
 def _widen_to_burst(effect: Effect, resets: int) -> None:

@@ -4,37 +4,49 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `a
 
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
-For any other system, validation rejects such a fault, and shows the error at the key that `pattern_only_key` returns.
+For any other system, validation rejects such a fault, because its `requirements` have `Need.PATTERN`.
 A service can have a slow disk too, because its adapter takes that message.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
 
+from collections.abc import Collection, Iterator
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator, model_validator
+from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
 
+from chaosctl.experiment.model import POWER_CUT, TAKEOVER, Contradiction, Need, Requirement
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.faults import words_with_paths
+from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text, parse_duration
 from chaosctl.faults.control import Control, DiskAfterCrash
-from chaosctl.faults.fault import Fault
+from chaosctl.faults.fault import BESIDE_TAKEOVER, Fault, takeover_contradictions
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
+from chaosctl.faults.wording import LifelineNotes, Names, is_or_are, name_nodes
 from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
-from chaosctl.node.pattern import node_of
+from chaosctl.node.pattern import MESSAGE_BROKER, node_of
+from chaosctl.support.text import plural
 from chaosctl.support.units import to_ns
 
 
 class NodeFault(Fault):
     """A fault of the nodes in `target`. Default: the node that set off the trigger."""
 
-    @model_validator(mode="after")
-    def _check_target(self) -> Self:
+    hinders_node = True
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if self.target is None and self.when is None:
-            raise ValueError("needs a `target`, or a `when` that names a node.")
-        return self
+            yield Contradiction("", "needs a `target`, or a `when` that names a node.")
+        if self.at_point != "report" and self.when and self.when.point and self.when.probability < 1:
+            problem = f"cannot have `probability`: a node starts a {self.kind} at a point by itself."
+            yield Contradiction("when", problem)
 
     def aim(self, occurrence: Occurrence, control: Control) -> str | None:
         if self.target is None and occurrence.fired_by not in control.nodes:
@@ -44,7 +56,6 @@ class NodeFault(Fault):
 
         target = self.target or occurrence.fired_by or ""
         occurrence.targets = resolve_target(target, control)
-        occurrence.details = self.details()
 
         # A role as the target normally means all its replicas. But suppose that `target = "worker"`, and that a message
         # to or from one worker fired the trigger. Then the fault hits only that worker, and the others keep running.
@@ -54,22 +65,30 @@ class NodeFault(Fault):
             occurrence.targets = involved_replicas[:1]
         return None if occurrence.targets else "its target matched no node"
 
-    def details(self) -> dict[str, Any]:
-        """Return the fault's parameters for faults.jsonl."""
-        return {}
+
+DATA_LOSS_BY_DISK_MODE = {
+    "lose-unsynced": "unsynced writes",
+    "lose-tail": "the last synced writes",
+    "wipe": "all data",
+}
 
 
 class Crash(NodeFault):
     """Kills nodes and starts them again after `restart_after`."""
 
     at_point = "crash"
+    stops_node_as = "down"
+    silences_node = True
+    is_told_as_event = True
+    lifeline_notes = LifelineNotes("fault", "crash", "restart")
 
     kind: Literal["crash"] = "crash"
     restart_after: DurationRange | None = None
-    """How long the node stays down. Default: until the fault ends."""
+    """How long the node stays down. It replaces `duration`, and counts from the kill, which may have
+    to wait for a leader. Default: until the fault ends."""
     until: Literal["takeover"] | None = None
-    """Keeps the node down until another one takes over. It works in a `stepwise` run with `target = "leader"`. The
-    node stays down for `duration` after the takeover."""
+    """Keeps the leader down until another node takes over, and then for `duration`. This needs `stepwise` and
+    `target = "leader"`."""
     disk: DiskAfterCrash = "keep"
     """What the node's disk loses: unsynced writes (`lose-unsynced`), also the last synced ones (`lose-tail`), or
     everything (`wipe`). With `keep`, only a pattern loses its unsynced writes."""
@@ -88,18 +107,37 @@ class Crash(NodeFault):
             raise ValueError("torn-tail is not supported: a sync is kept or lost as a whole. Use lose-tail.")
         return disk
 
-    @model_validator(mode="after")
-    def _check_signal(self) -> Self:
-        if self.signal == "TERM" and self.disk == "lose-unsynced":
-            raise ValueError("a power cut sends no signal. Remove `signal` or `disk`.")
-        return self
+    def is_failover(self) -> bool:
+        return self.until == TAKEOVER
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
+        yield from takeover_contradictions(self)
+        if self.restart_after and self.until:
+            yield Contradiction("restart_after", BESIDE_TAKEOVER)
+        if self.restart_after and self.duration:
+            yield Contradiction("duration", "cannot stand beside `restart_after`, which is a length too. Remove one.")
+        if "lost" in self.model_fields_set and self.disk != "lose-tail":
+            yield Contradiction("lost", 'needs disk = "lose-tail". No other crash loses what was synced.')
+        if "kill_after" in self.model_fields_set and self.signal != "TERM":
+            yield Contradiction("kill_after", 'needs signal = "TERM". Otherwise the node is killed at once.')
+        if self.signal == "TERM" and self.disk == POWER_CUT:
+            yield Contradiction("", "a power cut sends no signal. Remove `signal` or `disk`.")
+
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        if self.disk == "lose-tail":
+            yield Requirement("disk", Need.PATTERN)
+        if self.disk != "keep":
+            yield Requirement("disk", Need.DATA_FOLDER)
+        if self.disk == POWER_CUT:
+            yield Requirement("disk", Need.SYNCS)
+        if self.signal == "TERM":
+            yield Requirement("signal", Need.SIGNALS)
 
     def target_kinds(self) -> tuple[str, ...]:
         """Allow databases and brokers as targets only if the disk is kept."""
         return ("node", "server") if self.disk == "keep" else ("node",)
-
-    def pattern_only_key(self) -> str:
-        return "disk" if self.disk == "lose-tail" else ""
 
     def ends_after(self) -> Range | None:
         return self.restart_after
@@ -126,31 +164,49 @@ class Crash(NodeFault):
         for node in occurrence.targets:
             nodes.restart(node, occurrence)
 
-    def details(self) -> dict[str, Any]:
-        details: dict[str, Any] = {"disk": self.disk}
-        if self.signal == "TERM":
-            details["signal"] = self.signal
-        if self.disk == "lose-tail":
-            details["lost"] = self.lost
-        return details
+    def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
+        return (
+            super().fixed_to(hit, length, regions).model_copy(update={"restart_after": self.restart_after and length})
+        )
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        crash = "crashes" if len(hit.targets) == 1 else "crash"
+        verb = f"{is_or_are(hit.targets)} stopped with SIGTERM" if self.signal == "TERM" else crash
+        return f"{names.of(hit.targets)} {verb}{self.loss_phrase()}"
+
+    def loss_phrase(self) -> str:
+        """Return ", losing all data", or "" if the disk is kept."""
+        return f", losing {DATA_LOSS_BY_DISK_MODE[self.disk]}" if self.disk in DATA_LOSS_BY_DISK_MODE else ""
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return f"{name_nodes(hit.targets)} crashed"
 
 
 class Pause(NodeFault):
     """Freezes nodes for `duration`, like a long garbage collection. Their clocks go on, and messages wait for them."""
 
+    stops_node_as = "paused"
+    silences_node = True
+    lifeline_notes = LifelineNotes("pause", "pause", "resumes")
+
     kind: Literal["pause"] = "pause"
     until: Literal["takeover"] | None = None
-    """Keeps the node paused until another one takes over. This needs `stepwise` with `target = "leader"`, where
-    `duration` then counts from the takeover."""
+    """Keeps the leader paused until another node takes over, and then for `duration`. This needs `stepwise` and
+    `target = "leader"`."""
     head_start: Duration = 0.0
     """Also isolates the nodes, and resumes them this long before the isolation ends. An old leader then serves its
     clients before it can hear of the new leader."""
 
-    @model_validator(mode="after")
-    def _check_head_start(self) -> Self:
+    def is_failover(self) -> bool:
+        return self.until == TAKEOVER
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
+        yield from takeover_contradictions(self)
+        if self.head_start and self.until:
+            yield Contradiction("head_start", BESIDE_TAKEOVER)
         if self.head_start and self.paused_s <= 0:
-            raise ValueError("`head_start` needs a `duration` that is longer.")
-        return self
+            yield Contradiction("head_start", "needs a `duration` that is longer.")
 
     @property
     def paused_s(self) -> float:
@@ -169,9 +225,6 @@ class Pause(NodeFault):
             occurrence.effect = Effect(is_cut, cut=True)
         return super().aim(occurrence, control)
 
-    def details(self) -> dict[str, Any]:
-        return {"head_start": self.head_start, "paused_ns": to_ns(self.paused_s)} if self.head_start else {}
-
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
             nodes.pause(node, occurrence)
@@ -182,6 +235,9 @@ class Pause(NodeFault):
         for node in occurrence.targets:
             nodes.resume(node, occurrence)
 
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f"{names.of(hit.targets)} {is_or_are(hit.targets)} paused"
+
 
 class Stall(NodeFault):
     """Holds the task that reaches the point in `when` for `duration`, like a slow thread.
@@ -190,21 +246,29 @@ class Stall(NodeFault):
     """
 
     at_point = "stall"
+    noun = "stall"
+    lifeline_notes = LifelineNotes("pause", "one task stalls", "the stalled task resumes")
 
     kind: Literal["stall"] = "stall"
 
-    def pattern_only_key(self) -> str:
-        return "kind"
+    def requirements(self) -> Iterator[Requirement]:
+        yield Requirement("kind", Need.PATTERN)
 
-    @model_validator(mode="after")
-    def _check_point(self) -> Self:
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if self.when is None or self.when.point is None or self.duration is None:
-            raise ValueError('a stall needs `when = { point = "..." }` and a `duration`.')
-        return self
+            yield Contradiction("", 'a stall needs `when = { point = "..." }` and a `duration`.')
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Only record the nodes: each has already stalled by itself at its armed point."""
-        occurrence.affected.update(set(occurrence.targets) & set(nodes.control.live()))
+        """Only record the nodes: each has already stalled by itself, if it was told of the point in advance."""
+        if occurrence.point:
+            occurrence.affected.update(set(occurrence.targets) & set(nodes.control.live()))
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f"one task of {names.of(hit.targets)} is stalled"
+
+    def advice_for_effect(self) -> str:
+        return "A node must know in advance that it is to stall, so name the nodes at the point in `target`"
 
 
 def _parse_offset(value: Any) -> float:
@@ -247,14 +311,13 @@ class Clock(NodeFault):
     """How much faster the clock runs. With 0.1 it gains one second in ten, so the node's timeouts expire earlier
     too."""
 
-    def pattern_only_key(self) -> str:
-        return "kind"
+    def requirements(self) -> Iterator[Requirement]:
+        yield Requirement("kind", Need.PATTERN)
 
-    @model_validator(mode="after")
-    def _check_offset_or_drift(self) -> Self:
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if not self.offset and not self.drift:
-            raise ValueError("a clock fault needs `offset`, `drift` or both.")
-        return self
+            yield Contradiction("", "a clock fault needs `offset`, `drift` or both.")
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -264,8 +327,14 @@ class Clock(NodeFault):
         for node in occurrence.targets:
             nodes.repair_clock(node, occurrence)
 
-    def details(self) -> dict[str, Any]:
-        return {"offset": self.offset, "drift": self.drift}
+    def clause(self, hit: Hit, names: Names) -> str:
+        are = is_or_are(hit.targets)
+        errors = []
+        if self.offset:
+            errors.append(f"{are} {abs(self.offset):g} s {'ahead' if self.offset > 0 else 'behind'}")
+        if self.drift:
+            errors.append(f"{are} {abs(self.drift) * 100:g} % {'fast' if self.drift > 0 else 'slow'}")
+        return f"the {plural(len(hit.targets), 'clock')} of {names.of(hit.targets)} {' and '.join(errors)}"
 
 
 class Disk(NodeFault):
@@ -286,9 +355,6 @@ class Disk(NodeFault):
     sync: Duration | None = None
     """With `slow`: the extra time that each sync takes."""
 
-    def pattern_only_key(self) -> str:
-        return "kind"
-
     @field_validator("mode", mode="before")
     @classmethod
     def _refuse_crash_modes(cls, mode: Any) -> Any:
@@ -298,11 +364,22 @@ class Disk(NodeFault):
             )
         return mode
 
-    @model_validator(mode="after")
-    def _check_sync(self) -> Self:
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if (self.mode == "slow") != (self.sync is not None):
-            raise ValueError('mode = "slow" needs `sync`, the extra time per sync. Other modes do not have it.')
-        return self
+            yield Contradiction("", 'mode = "slow" needs `sync`, the extra time per sync. Other modes do not have it.')
+
+    def requirements(self) -> Iterator[Requirement]:
+        yield from super().requirements()
+        yield Requirement("kind", Need.SYNCS)
+        if self.mode != "slow":
+            yield Requirement("mode", Need.PATTERN, 'Use "slow".')
+
+    def check_names(self, scope: Scope, path: KeyPath) -> None:
+        for word, word_path in words_with_paths(self.target, (*path, "target")):
+            if word == MESSAGE_BROKER and not scope.diagnostics.has_error_at(*word_path):
+                problem = "disk faults cannot affect a message broker. Choose a node or a database server."
+                scope.diagnostics.add(word_path, problem)
 
     def target_kinds(self) -> tuple[str, ...]:
         """Allow servers as targets only for `full`, because they use a real disk."""
@@ -329,10 +406,9 @@ class Disk(NodeFault):
                 nodes.repair(node, occurrence, messages.Disk(heal=True))
                 nodes.revive(node)
 
-    def details(self) -> dict[str, Any]:
-        if self.sync is None:
-            return {"mode": self.mode}
-        return {"mode": self.mode, "sync": self.sync}
+    def clause(self, hit: Hit, names: Names) -> str:
+        symptom = {"slow": "is slow", "full": "is full", "fsync-error": "fails to sync"}[self.mode]
+        return f"the disk of {names.of(hit.targets)} {symptom}"
 
 
 class Disconnect(NodeFault):
@@ -340,6 +416,8 @@ class Disconnect(NodeFault):
 
     Open connections break, and no new ones are possible. The server may have completed what was in progress.
     """
+
+    hinders_node = False
 
     kind: Literal["disconnect"] = "disconnect"
 
@@ -354,20 +432,28 @@ class Disconnect(NodeFault):
         for server in occurrence.targets:
             nodes.repair(node_of(server), occurrence, messages.Disconnect(heal=True))
 
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f"{names.of(hit.targets)} {'loses its' if len(hit.targets) == 1 else 'lose their'} connections"
+
 
 class Operator(NodeFault):
     """Sends an administrator command to nodes, such as `promote` for a standby."""
 
     is_instant = True
+    hinders_node = False
 
     kind: Literal["operator"] = "operator"
     command: str
-    """The command, which the pattern must know."""
+    """The command, which a role of the pattern must know."""
     arguments: dict[str, str] = Field(default_factory=dict)
     """The arguments of the command, by name."""
 
-    def pattern_only_key(self) -> str:
-        return "kind"
+    def requirements(self) -> Iterator[Requirement]:
+        yield Requirement("kind", Need.PATTERN)
+
+    def check_names(self, scope: Scope, path: KeyPath) -> None:
+        if not scope.diagnostics.has_error_at(*path, "command"):
+            scope.check_command(self.command, self.arguments, self.target, path)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         message = messages.Operator(command=self.command, arguments=self.arguments)
@@ -376,8 +462,8 @@ class Operator(NodeFault):
                 occurrence.affected.add(node)
                 nodes.control.send_control(node, message)
 
-    def details(self) -> dict[str, Any]:
-        return {"command": self.command, "arguments": self.arguments}
+    def clause(self, hit: Hit, names: Names) -> str:
+        return f'an operator sends "{self.command}" to {names.of(hit.targets)}'
 
 
 def _targets_involved_in_trigger(occurrence: Occurrence) -> list[str]:

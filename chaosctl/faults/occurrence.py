@@ -3,10 +3,9 @@
 The schedule creates it when the fault is due, the fault fills in its target, and faults.jsonl records the result.
 """
 
-from typing import Any
-
 import msgspec
 
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 
@@ -14,13 +13,11 @@ UNNUMBERED = -1
 """The `number` of an occurrence that faults.jsonl does not mention yet."""
 
 
-class Occurrence(msgspec.Struct, eq=False):
-    """What a fault targets, and what it has affected."""
+class Occurrence(Hit, kw_only=True, eq=False):
+    """What a fault has hit, and what it has affected."""
 
     # Set by the schedule.
 
-    fired_by: str | None = None
-    """The node or client that fired the trigger, if any."""
     message: LabelledMessage | None = None
     """The message between a user's services that fired the trigger. The fault can still delay or drop it."""
     number: int = UNNUMBERED
@@ -28,15 +25,7 @@ class Occurrence(msgspec.Struct, eq=False):
 
     # Set by `Fault.aim`.
 
-    targets: list[str] = msgspec.field(default_factory=list)
-    """The nodes, servers or Maelstrom services that the fault's target stands for this time."""
-    groups: list[list[str]] = msgspec.field(default_factory=list)
-    """The sides of a partition, if they do not overlap."""
-    cuts: list[list[str]] = msgspec.field(default_factory=list)
-    """The links that a partition blocks, as [sender, receiver]."""
-    details: dict[str, Any] = msgspec.field(default_factory=dict)
-    """Parameters of the fault, for faults.jsonl."""
-    label: str | None = None
+    wanted_label: str | None = None
     """The label of the messages that it selects between a user's services, such as "COMMIT (INSERT orders)"."""
     length_ns: int | None = None
     """Set if it ends by itself after this time."""

@@ -7,16 +7,21 @@ Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` 
 `chain` are partial partitions. They show the difference between pre-vote and check-quorum, two extensions of Raft.
 """
 
-from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import pairwise, permutations, product
 from typing import Literal, NamedTuple, Self
 
-from pydantic import ConfigDict, Field, model_validator
+from pydantic import ConfigDict, Field
 
-from chaosctl.experiment.targets import EntryField, Target, TargetField, target_entries
-from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES
+from chaosctl.experiment.model import TAKEOVER, Contradiction
+from chaosctl.experiment.targets import EntryField, RandomOf, Target, TargetEntry, TargetField, target_entries
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.faults import check_end, words_with_paths
+from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES, Scope
+from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault
+from chaosctl.faults.fault import Fault, chosen_nodes, takeover_contradictions
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
@@ -27,9 +32,19 @@ from chaosctl.faults.targets import (
     resolve_target,
     sort_nodes,
 )
+from chaosctl.faults.wording import Names, name_nodes
+from chaosctl.support.text import plural
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
+
+PHRASE_BY_SHAPE = {
+    "star": "leaves {} as the only connection between the other nodes",
+    "bridge": "splits the nodes into two halves, and only {} reaches both",
+    "chain": "leaves only a chain of connections, with {} at one end",
+    "ring": "leaves each node connected to a different majority",
+}
+"""What a partition of each of these shapes does. `{}` is the node at its centre."""
 
 
 class _Layout(NamedTuple):
@@ -66,6 +81,12 @@ class Partition(Fault):
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
+    cuts_links = True
+    silences_node = True
+    may_meet_no_traffic = True
+    noun = "partition"
+    end_verb = "heals"
+
     kind: Literal["partition"] = "partition"
     groups: list[list[EntryField]] | None = Field(None, min_length=1)
     """The sides of the partition, each as a list of nodes. `rest` stands for the nodes that no earlier group has."""
@@ -80,19 +101,36 @@ class Partition(Fault):
     partition stays for another 5 s, or for `duration` if that is longer.
     This needs `stepwise`, `shape = "isolate"` and `target = "leader"`."""
 
-    @model_validator(mode="after")
-    def _check_one_shape(self) -> Self:
+    def is_failover(self) -> bool:
+        return self.until == TAKEOVER
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        yield from super().contradictions()
         if (self.groups is None) == (self.shape is None):
-            raise ValueError('a partition needs either `groups` or a `shape`, such as "isolate".')
+            yield Contradiction("", 'a partition needs either `groups` or a `shape`, such as "isolate".')
         has_ends = self.source is not None or self.dest is not None
         if has_ends != (self.shape == "one-way") and self.shape != "link":
-            raise ValueError('shape = "one-way" needs `from`, `to` or both. Only shape = "link" has these keys too.')
+            yield Contradiction(
+                "", 'shape = "one-way" needs `from`, `to` or both. Only shape = "link" has these keys too.'
+            )
         if self.target is not None and self.shape == "link":
-            raise ValueError('a partition with shape = "link" has no `target`. Name its ends in `from` and `to`.')
+            yield Contradiction(
+                "", 'a partition with shape = "link" has no `target`. Name its ends in `from` and `to`.'
+            )
         if self.target is not None and (self.groups is not None or self.shape in ("one-way", "ring")):
             form = f'shape = "{self.shape}"' if self.shape else "`groups`"
-            raise ValueError(f"a partition with {form} has no `target`. Remove this key.")
-        return self
+            yield Contradiction("", f"a partition with {form} has no `target`. Remove this key.")
+        yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
+
+    def check_names(self, scope: Scope, path: KeyPath) -> None:
+        # A client is always on the side of its node, so it is no end of a partition.
+        check_end(scope, self.source, (*path, "from"), may_be_clients=False)
+        check_end(scope, self.dest, (*path, "to"), may_be_clients=False)
+        if self.groups:
+            _check_groups(scope, self.groups, (*path, "groups"))
+
+    def has_sides(self) -> bool:
+        return self.shape in (None, "isolate")
 
     def target_kinds(self) -> tuple[str, ...]:
         return ("node", "service")
@@ -106,13 +144,51 @@ class Partition(Fault):
         occurrence.targets = list(layout.targets)
         occurrence.groups = list(layout.sides)
         occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
-        occurrence.details = {"shape": self.shape or "groups"}
-        if self.shape == "isolate" and (regions := named_regions(self.target, control)):
-            occurrence.details["regions"] = regions
+        if self.shape == "isolate":
+            occurrence.regions = named_regions(self.target, control)
         if layout.ends is not None:
-            occurrence.details["from"], occurrence.details["to"] = layout.ends
+            occurrence.sources, occurrence.dests = layout.ends
         occurrence.effect = _blocking_effect(layout, control)
         return None if layout.cuts else "it had no link to block"
+
+    def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
+        senders, receivers = ({link[end] for link in hit.cuts} for end in (0, 1))
+        keys: dict[str, object] = {
+            "source": chosen_nodes(self.source, hit.sources or sorted(senders), regions),
+            "dest": chosen_nodes(self.dest, hit.dests or sorted(receivers), regions),
+        }
+        if self.groups and hit.groups and not any(entry in regions for group in self.groups for entry in group):
+            keys["groups"] = [list(group) for group in hit.groups]
+        return super().fixed_to(hit, length, regions).model_copy(update=keys)
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return "a " + self.clause_about("partition", hit, names)
+
+    def clause_about(self, subject: str, hit: Hit, names: Names) -> str:
+        """Return a clause such as "partition isolates n2". `subject` is what it calls the partition.
+
+        We describe the first of these that the partition has: a named shape, groups of nodes, or blocked links. If the
+        links are exactly those between two groups, we describe those groups.
+        """
+        if self.shape in PHRASE_BY_SHAPE:
+            return f"{subject} {PHRASE_BY_SHAPE[self.shape].format(name_nodes(hit.targets[:1]))}"
+        if self.shape == "link":
+            left, right = names.of(hit.sources), names.of(hit.dests)
+            links = f"link between {left} and {right}" if len(hit.targets) == 2 else f"links of {left} with {right}"
+            return f"{subject} blocks the {links}"
+        if hit.regions:
+            members = f": {names.of(hit.targets)}" if hit.targets else ""
+            return f"{subject} isolates the {plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}{members}"
+
+        groups = hit.groups or sides_of({(source, dest) for source, dest in hit.cuts}, names.all_nodes)
+        if hit.groups or len(groups) == 2:
+            return f"{subject} {_split_phrase(groups, names)}"
+        if self.shape == "one-way" and hit.cuts:
+            return f"one-way {subject} blocks all messages{_direction_phrase(hit.cuts, names)}"
+        return f"{subject} blocks {len({frozenset(link) for link in hit.cuts})} links"
+
+    def remark(self, hit: Hit, label: str) -> str:
+        return "blocked"
 
     def _lay_out(self, control: Control) -> _Layout:
         if self.groups is not None:
@@ -173,6 +249,52 @@ def _client_regions_at(end: Target, other_end: Target, control: Control) -> list
     entries, other_entries = target_entries(end), target_entries(other_end)
     takes_unnamed = "rest" in entries or "all" in entries
     return [each for each in control.client_regions if each in entries or (takes_unnamed and each not in other_entries)]
+
+
+# Validation.
+
+
+def _check_groups(scope: Scope, groups: list[list[TargetEntry]], path: KeyPath) -> None:
+    """Check that the groups of a partition are not empty, have no duplicates, and form at least two sides.
+
+    The nodes that no group names form one more group, which a file may call "rest".
+    """
+    first_group_of: dict[str, int] = {}
+    for group_index, group in enumerate(groups):
+        if not group:
+            scope.diagnostics.add((*path, group_index), "is empty. Name at least one node.")
+        for word, word_path in words_with_paths(group, (*path, group_index)):
+            scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
+        for word_index, entry in enumerate(group):
+            if isinstance(entry, RandomOf):  # Each one picks another node, so it may appear anywhere.
+                continue
+            if entry not in first_group_of:
+                first_group_of[entry] = group_index
+            elif problem := _repeated_word_error(scope, entry, first_group_of[entry], group_index):
+                scope.diagnostics.add((*path, group_index, word_index), problem)
+
+    nodes = scope.nodes or ()
+    names_every_node = bool(nodes) and set(nodes) <= set(first_group_of)
+    if names_every_node and "rest" in first_group_of:
+        problem = '"rest" is empty, because the other groups name every node.'
+        scope.diagnostics.add((*path, first_group_of["rest"]), problem)
+    if names_every_node and len(groups) == 1:
+        scope.diagnostics.add(path, "has all nodes in one group, so there is no partition.")
+
+
+def _repeated_word_error(scope: Scope, word: str, first_group: int, group: int) -> str | None:
+    """Return why a word of one group of a partition must not appear again in `group`, or None if it may.
+
+    Each "random" picks another node, so it may appear anywhere. A node may be in two groups, and then reaches both. A
+    choice such as "minority" may not, because it could mean other nodes the second time.
+    """
+    if word == "random":
+        return None
+    if group == first_group:
+        return f'"{word}" appears twice in this group.'
+    if word in (scope.nodes or ()) or word in MAELSTROM_SERVICES:
+        return None
+    return f'"{word}" is already in groups[{first_group}]. Only a node may be in two groups.'
 
 
 # The blocked links of each shape.
@@ -269,3 +391,43 @@ def _cut_off_from_maelstrom_services(layout: _Layout) -> frozenset[str]:
 
 def _shuffled(nodes: list[str], control: Control) -> list[str]:
     return control.random.sample(nodes, len(nodes))
+
+
+# Words for reports.
+
+
+def _split_phrase(groups: Sequence[Sequence[str]], names: Names) -> str:
+    """Return "isolates n1", "separates n1 from n2" or "splits the nodes into n1 | n2 | n3"."""
+    smallest_first = sorted(groups, key=len)
+    sides = [", ".join(names.of([node]) for node in group) for group in smallest_first]
+    if len(groups) != 2:
+        return f"splits the nodes into {' | '.join(sides)}"
+
+    smaller, larger = smallest_first
+    if len(smaller) == 1 and len(larger) > 1:
+        return f"isolates {sides[0]}"
+    return f"separates {sides[0]} from {sides[1]}"
+
+
+def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> list[list[str]]:
+    """Return groups of nodes if the blocked links are exactly those between them, or else an empty list.
+
+    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node in no group may reach all.
+    """
+    sides: dict[frozenset[str], list[str]] = {}  # By the nodes that they cannot reach.
+    for node in Names(all_nodes).in_order({node for link in blocked for node in link}):
+        sides.setdefault(frozenset(dest for source, dest in blocked if source == node), []).append(node)
+    crossing = {link for left, right in permutations(sides.values(), 2) for link in product(left, right)}
+    return list(sides.values()) if set(blocked) == crossing else []
+
+
+def _direction_phrase(cuts: list[list[str]], names: Names) -> str:
+    """Return " from n1 to n2". An end is omitted if it has several nodes, and these are all the others."""
+    senders = names.in_order({source for source, _ in cuts})
+    receivers = names.in_order({dest for _, dest in cuts})
+    involves_all = set(names.all_nodes) <= {*senders, *receivers}
+    is_from_all_others = involves_all and len(receivers) == 1 < len(senders)
+    is_to_all_others = involves_all and len(senders) == 1 < len(receivers)
+    source = "" if is_from_all_others else f" from {names.of(senders)}"
+    dest = "" if is_to_all_others else f" to {names.of(receivers)}"
+    return source + dest

@@ -14,7 +14,6 @@ from random import Random
 
 import msgspec
 
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
@@ -22,7 +21,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import Hold
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.triggers import Trigger
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import END_OF_TIME, to_ns
 
 
 def plan_faults(faults: Sequence[Fault], random: Random, load_ns: int) -> list[PlannedFault]:

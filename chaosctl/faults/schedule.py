@@ -20,16 +20,18 @@ from functools import partial
 from itertools import count
 from typing import Any, cast
 
-from chaosctl.analysis.history.records import EventRow, FaultPhase, FaultRow
-from chaosctl.experiment.model import TAKEOVER, FaultTable, When
+from chaosctl.experiment.model import FaultTable, When
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
 from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
+from chaosctl.faults.row import FaultPhase, FaultRow, as_recorded
 from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
+from chaosctl.faults.wording import Names
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -87,10 +89,10 @@ class Schedule:
         if self._armed or self._active:
             self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
 
-    def saw_event(self, event: EventRow) -> None:
+    def saw_event(self, node: str, event: str) -> None:
         """Report a node's event. `control.leaders` must already reflect it."""
-        if event.event in self._wanted_events:
-            self._notify_triggers(lambda trigger: trigger.saw_event(event), event.node)
+        if event in self._wanted_events:
+            self._notify_triggers(lambda trigger: trigger.saw_event(node, event), node)
         for occurrence in self._without_target.copy():
             self._apply_or_wait(occurrence)
 
@@ -267,20 +269,7 @@ class Schedule:
         fault = planned.fault
         if occurrence.number == UNNUMBERED:
             occurrence.number = next(self._occurrence_numbers)
-        if occurrence.fired_by and fault.when and (awaited := fault.when.message or fault.when.event):
-            # The diagram shows the exchange in which the trigger fired. A point has an event of its own for that.
-            occurrence.details |= {"fired_by": [occurrence.fired_by, awaited]}
-        if fault.is_failover() and not fault.when:
-            occurrence.details |= {"until": TAKEOVER}
-        self._log(
-            planned,
-            occurrence.number,
-            "applied",
-            targets=occurrence.targets,
-            groups=occurrence.groups,
-            cuts=occurrence.cuts,
-            details=occurrence.details,
-        )
+        self._log(planned, occurrence.number, "applied", occurrence)
         self._active[occurrence.number] = occurrence
         planned.active_count += 1
         planned.occurrence_count += 1
@@ -338,7 +327,7 @@ class Schedule:
             targets=occurrence.targets,
             touched=occurrence.affected_count,
             is_cut_short=is_cut_short,
-            why=self._seen_labels.hint(occurrence.label),
+            why=self._seen_labels.hint(occurrence.wanted_label),
         )
 
     def _schedule_followers(self, ended: PlannedFault) -> None:
@@ -365,11 +354,15 @@ class Schedule:
         elif time_ns < self._load_ns:
             self._control.call_at(time_ns, act_during_load)
 
-    def _log(self, planned: PlannedFault, number: int, phase: FaultPhase, **fields: Any) -> None:
+    def _log(
+        self, planned: PlannedFault, number: int, phase: FaultPhase, hit: Hit | None = None, **fields: Any
+    ) -> None:
         """Write a row of faults.jsonl."""
-        time_ns = self._control.now_ns()
-        kind = planned.fault.kind
-        self._write_row(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
+        if hit is not None:
+            fields |= {name: getattr(hit, name) for name in Hit.__struct_fields__}
+        fault = as_recorded(planned.fault, hit, Names(self._control.nodes))
+        now_ns = self._control.now_ns()
+        self._write_row(FaultRow(time=now_ns, occurrence=number, name=planned.name, fault=fault, phase=phase, **fields))
 
     # Named points at which nodes crash or stall by themselves.
 
@@ -399,16 +392,14 @@ class Schedule:
             self._left_to_nodes[PointPass(node, point.name, nth)] = occurrence
 
             stall_ns = (window.length_ns or 0) if action == "stall" else 0
-            details: dict[str, Any] = {"point": f"{node}/{point.name}#{nth}"}
-            if action == "stall":
-                details["stall_ns"] = stall_ns  # Logged in advance, because the node ends the stall by itself.
-            self._log(planned, number, "armed", targets=[node], details=details)
+            occurrence.point = f"{node}/{point.name}#{nth}"
+            self._log(planned, number, "armed", targets=[node], point=occurrence.point, stall_ns=stall_ns)
             self._control.arm(node, ArmedPoint(point.name, nth, action, stall=stall_ns / NS_PER_S))
 
     def _adopt_occurrence(self, occurrence: ScheduledOccurrence, node: str) -> None:
         """Log a crash or stall that a node has started by itself, and schedule its end."""
         occurrence.open_window(self._control.now_ns())
-        # `aim` fills in the details for the log. The target can only be this node, whatever `aim` chooses.
+        # `aim` may draw random numbers, which later faults depend on. But the target can only be this node.
         occurrence.planned.fault.aim(occurrence, self._control)
         occurrence.targets = [node]
         self._apply(occurrence)

@@ -20,7 +20,6 @@ That works only if the node is known in advance. Otherwise the node reports the 
 from collections import Counter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.experiment.model import When
 from chaosctl.experiment.validation.faults import POINT_SYNTAX
 from chaosctl.faults.control import Control
@@ -69,9 +68,9 @@ class Trigger:
             return False
         return self._count(message.request_ns if self.when.with_id else None)
 
-    def saw_event(self, event: EventRow) -> bool:
+    def saw_event(self, node: str, event: str) -> bool:
         """Count an event if it matches, and return whether the trigger fires."""
-        return event.event == self.when.event and self._is_node(event.node) and self._count(None)
+        return event == self.when.event and self._is_node(node) and self._count(None)
 
     def saw_point(self, node: str, name: str, nth: int) -> bool:
         """Return whether the trigger fires. For points, the node does the counting and supplies `nth`."""

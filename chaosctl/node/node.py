@@ -192,7 +192,8 @@ def _read_init(line: bytes) -> Init | None:
 
 
 async def _run_operator_command(role: Role, operator: Operator) -> None:
-    await role.on_operator(operator.command, operator.arguments)
+    if operator.command in role.operator_commands:
+        await role.on_operator(operator.command, operator.arguments)
 
 
 async def _call(function: Callable[..., Awaitable[None]], *arguments: Any) -> None:

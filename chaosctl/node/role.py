@@ -19,7 +19,7 @@ Calls that write take a `point`, a name for that step of the protocol. With `syn
 experiment can crash the node exactly at `voter.vote:pre` or `voter.vote:post`.
 """
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, TypeVarTuple
@@ -62,6 +62,11 @@ class Role(Generic[OptionsT_co]):
 
     For any other role, the node reports such an early reply to the checks.
     """
+    operator_commands: ClassVar[Mapping[str, Mapping[str, tuple[str, ...]]]] = {}
+    """The commands that `on_operator` obeys, each with its arguments and their valid values. No values means any.
+
+    An example is `{"promote": {}, "move": {"to": ()}}`. A file with any other command or argument is rejected.
+    """
     violates: ClassVar[str] = ""
     """For a broken variant, a subclass with one deliberate bug: the check that must find this bug."""
     companion_variants: ClassVar[tuple[type["Role"], ...]] = ()
@@ -86,7 +91,7 @@ class Role(Generic[OptionsT_co]):
         """Load state from disk and spawn background tasks. Runs at each start of the node, before any handler."""
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
-        """Handle an administrator's command, which an `operator` fault sends. The default ignores it."""
+        """Handle an administrator's command, which an `operator` fault sends. It is one of `operator_commands`."""
 
     def send(self, dest: str, body: Message) -> Coroutine[Any, Any, None]:
         """Send a message, which may be lost, delayed or duplicated. Blocks only during a `stall` fault."""

@@ -24,6 +24,7 @@ from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
+from chaosctl.faults.node_faults import Crash
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
@@ -165,9 +166,9 @@ def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) 
     visibility = visibility_of(recording)
     is_about_reads = check_name in CHECKS_OF_READS
     blamed = {occurrence for evidence in check.evidence for occurrence in evidence.faults}
-    crashes = [row for row in recording.faults if row.occurrence in blamed and row.kind == "crash"]
+    crashes = [row.fault for row in recording.faults if row.occurrence in blamed and isinstance(row.fault, Crash)]
     if crashes and (visibility.lost or not is_about_reads):  # A crash lost data, and did not just make reads stale.
-        return "no-fsync" if crashes[0].details.get("disk") == POWER_CUT else "no-durability"
+        return "no-fsync" if crashes[0].disk == POWER_CUT else "no-durability"
 
     stale_reads = [read for read in visibility.reads if read.missed]
     if check_name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):
@@ -176,7 +177,7 @@ def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) 
 
 
 def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
-    crashed = {node for row in run.recording.faults if row.kind == "crash" for node in row.targets}
+    crashed = {node for row in run.recording.faults if row.is_crash_start for node in row.targets}
     for name, why in run.recording.info.forgetful_servers.items():
         if name in crashed:
             # A promise removes the default crashes, but not the one that a regression test aims.

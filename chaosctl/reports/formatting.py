@@ -8,7 +8,6 @@ A share is a fraction from 0 to 1. A measured share is always rounded down, so t
 """
 
 import math
-import re
 from collections.abc import Collection
 
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX
@@ -159,11 +158,6 @@ def time_ticks(end_ns: int, max_steps: int) -> list[tuple[int, str]]:
     round_steps_ns = (size * 10**power for power in range(20) for size in (1, 2, 5))  # 1, 2, 5, 10, 20, ...
     step_ns = next(step_ns for step_ns in round_steps_ns if end_ns <= max_steps * step_ns)
     return [(time_ns, f"{format_number(time_ns / NS_PER_S)} s") for time_ns in range(0, end_ns + 1, step_ns)]
-
-
-def space_units(durations: str) -> str:
-    """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
-    return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)
 
 
 # Sentences.

@@ -28,11 +28,10 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.support.text import printable
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
 class StepRow(NamedTuple):

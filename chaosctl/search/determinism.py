@@ -24,8 +24,9 @@ from chaosctl.analysis.history.files.folder import (
     VERDICT_FILE,
 )
 from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.faults.row import FaultRow, encode_fault
 from chaosctl.node import seeds
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool.local import JobFailure, Pool
@@ -127,7 +128,7 @@ def _decode(trace: Trace) -> list[_TraceLine]:
 
 
 def _to_json(content: object) -> str:
-    return msgspec.json.encode(content).decode()
+    return msgspec.json.encode(content, enc_hook=encode_fault).decode()
 
 
 def _describe_place(first_lines: list[_TraceLine], second_lines: list[_TraceLine], index: int) -> str:

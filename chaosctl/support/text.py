@@ -4,6 +4,7 @@ Anything that a node or a user wrote goes through `printable` before it is shown
 node's output could control the terminal.
 """
 
+import re
 import shlex
 import unicodedata
 from collections.abc import Sequence
@@ -76,3 +77,8 @@ def safe_name(name: str) -> str:
     spaced = "".join(char if char in "._-" or unicodedata.category(char)[0] in "LMN" else " " for char in name)
     hyphenated = "-".join(spaced.split()).strip(".-")
     return hyphenated.encode()[:MAX_NAME_BYTES].decode(errors="ignore").rstrip(".-") or "unnamed"
+
+
+def space_units(durations: str) -> str:
+    """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
+    return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)

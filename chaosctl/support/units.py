@@ -3,6 +3,9 @@
 NS_PER_MS = 1_000_000
 NS_PER_S = 1_000_000_000
 
+END_OF_TIME = 2**62
+"""Stands for the time, or the index in the history, of something that did not happen. It sorts after all real ones."""
+
 
 def to_ns(seconds: float) -> int:
     """Convert seconds to whole nanoseconds."""

@@ -12,6 +12,7 @@ from pydantic import Field
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import FaultTable, Latency, Match
 from chaosctl.experiment.values import Duration, Range
+from chaosctl.faults import link_faults, partition
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Duration as Seconds
 from chaosctl.node.pattern import Options, Pattern
@@ -84,17 +85,28 @@ class Crash(FaultTable):
 
 
 class Partition(FaultTable):
+    cuts_links = True
+
     kind: Literal["partition"] = "partition"
     groups: list[list[str]] = []  # noqa: RUF012 - pydantic copies it.
 
     def target_kinds(self) -> tuple[str, ...]:
         return ()
 
+    def has_sides(self) -> bool:
+        return True
+
+    def check_names(self, scope, path) -> None:
+        partition.Partition.model_construct(groups=self.groups).check_names(scope, path)
+
 
 class Delay(FaultTable):
     kind: Literal["delay"] = "delay"
     latency: Latency
     match: Match | None = None
+
+    def check_names(self, scope, path) -> None:
+        link_faults.Delay.model_construct(match=self.match).check_names(scope, path)
 
 
 class Loss(FaultTable):

@@ -6,8 +6,10 @@ import pytest
 
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.pattern_model import PatternSystem
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.experiment.model import ServiceSystem
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 
@@ -35,9 +37,10 @@ def test_every_experiment_is_the_same_after_dump_and_load(experiments):
 
 def test_every_pattern_and_system_has_an_experiment(experiments):
     systems = [experiment.system for experiment in experiments.values()]
-    assert {system.pattern for system in systems if system.pattern} == set(catalogue().patterns)
+    assert {system.pattern for system in systems if isinstance(system, PatternSystem)} == set(catalogue().patterns)
     testable = {kind for kind in SYSTEMS if load_system(kind).workloads}
-    assert {system.tested_server.kind for system in systems if system.tested_server} == testable
+    servers = [system.tested_server for system in systems if isinstance(system, ServiceSystem)]
+    assert {server.kind for server in servers if server} == testable
 
 
 def test_every_folder_has_exactly_one_experiment_to_start_with():

@@ -17,11 +17,11 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.experiment.model import Constant, FaultTable, NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
+from chaosctl.faults.row import FaultRow
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node import messages
 from chaosctl.node.host import ArmedPoint
@@ -171,7 +171,7 @@ class FakeRun:
         """Let a node emit an event; `became_leader` makes it lead."""
         if event == "became_leader":
             self.control.leaders_newest_first.insert(0, node)
-        self.schedule.saw_event(EventRow(time=self.control.now_ns(), node=node, event=event))
+        self.schedule.saw_event(node, event)
 
     def end(self, seconds: float = WORKLOAD_END_S) -> "FakeRun":
         """End the workload."""

@@ -6,11 +6,13 @@
 from typing import Any
 
 import pytest
-from pydantic import ValidationError
 
+from chaosctl.experiment.load import load
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
-from chaosctl.runner.catalogue import load_fault
+from chaosctl.runner.catalogue import catalogue, load_fault
+from chaosctl.support.errors import BadInput
 from tests.faults.fake_run import load_table
 
 
@@ -32,7 +34,7 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
         ("disk", {"target": "n1", "mode": "full", "sync": "1s"}, "`sync`"),
         ("clock", {"target": "n1"}, "`offset`, `drift`"),
         ("clock", {"target": "n1", "offset": "soon"}, "duration with a unit"),
-        ("clock", {"target": "n1", "drift": -1.0}, "greater than -1"),
+        ("clock", {"target": "n1", "drift": -1.0}, "above -1"),
         ("stall", {"when": {"event": "voted"}, "duration": "1s"}, "point"),
         ("partition", {}, "either `groups` or a `shape`"),
         ("partition", {"groups": [["n1"]], "shape": "ring"}, "either `groups` or a `shape`"),
@@ -40,16 +42,16 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
         ("partition", {"shape": "ring", "from": "n1"}, "`from`, `to`"),
         ("partition", {"groups": [["n1"]], "target": "n1"}, "no `target`"),
         ("delay", {"target": "n1"}, "needs `amount`"),
-        ("delay", {"amount": "1s", "latency": {"distribution": "constant"}}, "not both"),
+        ("delay", {"amount": "1s", "latency": "5ms"}, "not both"),
         ("loss", {"target": "n1", "from": "n2"}, "either by `target`"),
         ("loss", {"match": {"message": "accept"}, "message": "accept"}, "inside `match`"),
-        ("loss", {"probability": 0.0}, "greater than 0"),
-        ("bandwidth", {"bytes_per_second": 0}, "greater than or equal to 1"),
+        ("loss", {"probability": 0.0}, "above 0"),
+        ("bandwidth", {"bytes_per_second": 0}, "from 1"),
     ],
 )
 def test_invalid_table_is_rejected_with_a_hint(kind: str, keys: dict[str, Any], message: str) -> None:
-    with pytest.raises(ValidationError) as raised:
-        load_table(kind, **keys)
+    with pytest.raises(BadInput) as raised:
+        load(f'system.pattern = "raft"\nfaults = [{toml_text({"kind": kind, **keys})}]', catalogue())
     assert message in str(raised.value)
 
 

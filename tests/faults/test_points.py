@@ -41,7 +41,7 @@ def test_crash_is_armed_in_advance(table: dict[str, Any]) -> None:
     run = FakeRun(table)
     assert armed_points(run) == [("n2", POINT, 3, "crash", 0.0)]
     row = run.row("armed")
-    assert (row.targets, row.details) == (["n2"], {"point": "n2/voter.vote:pre#3"})
+    assert (row.targets, row.point) == (["n2"], "n2/voter.vote:pre#3")
 
 
 def test_crash_applies_only_at_the_given_node_and_occurrence() -> None:

@@ -9,7 +9,7 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from chaosctl.analysis.history.records import FaultRow
+from chaosctl.faults.row import FaultRow, decode_fault, encode_fault
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 PAUSE = {"kind": "pause", "target": "n1"}
@@ -265,7 +265,8 @@ def test_wanted_types_cover_when_and_until() -> None:
 def test_rows_round_trip_through_json() -> None:
     delay = {"kind": "delay", "amount": random_between("1s", "2s"), "match": {"message": "accept"}}
     run = FakeRun(delay, ISOLATE_LEADER).end()
-    assert msgspec.json.decode(msgspec.json.encode(run.rows), type=list[FaultRow]) == run.rows
+    text = msgspec.json.encode(run.rows, enc_hook=encode_fault)
+    assert msgspec.json.decode(text, type=list[FaultRow], dec_hook=decode_fault) == run.rows
 
 
 @pytest.mark.parametrize(

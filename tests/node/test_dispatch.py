@@ -4,6 +4,7 @@
 """
 
 from contextvars import ContextVar
+from typing import ClassVar
 
 import pytest
 import trio
@@ -74,6 +75,8 @@ class Server(Probe):
 
     async def on_promise(self, promise: Promise) -> None:
         self.promises.append(promise)
+
+    operator_commands: ClassVar = {"promote": {"to": ()}}
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
         self.commands.append((command, arguments))

@@ -384,7 +384,7 @@ def test_node_restarts_only_after_its_last_crash(store):
 
 
 @pytest.mark.parametrize(
-    ("kind", "details", "expected"),
+    ("kind", "keys", "expected"),
     [
         ("loss", {"from": ["n1", "n2"], "to": ["n1", "n2"], "probability": 0.5}, "50 % of the messages between n1 and"),
         (
@@ -396,8 +396,9 @@ def test_node_restarts_only_after_its_last_crash(store):
         ("delay", {"latency": {"distribution": "exponential", "mean": "5ms"}}, "delayed by 5 ms on average"),
     ],
 )
-def test_link_fault_is_described_by_its_settings(store, kind, details, expected):
-    assert expected in lines_of(store(RunBuilder().fault(1000, 2000, kind, details=details), PASS))[0]
+def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
+    builder = RunBuilder().fault(1000, 2000, kind, keys=keys, sources=keys.get("from", []), dests=keys.get("to", []))
+    assert expected in lines_of(store(builder, PASS))[0]
 
 
 @pytest.mark.parametrize(
@@ -442,7 +443,7 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
 
 
 def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
-    builder = RunBuilder(nodes=2).fault(0, 100, "partition", cuts=[["n1", "n2"]], details={"shape": "one-way"})
+    builder = RunBuilder(nodes=2).fault(0, 100, "partition", cuts=[["n1", "n2"]], keys={"shape": "one-way"})
     assert facts_of(store(builder, PASS))[0].text == "a one-way partition blocks all messages from n1 to n2"
 
 

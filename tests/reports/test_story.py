@@ -145,10 +145,11 @@ def test_a_missed_threshold_is_named_with_its_scope(store):
 
 
 def test_tested_line_names_variant_and_options(store):
-    builder = RunBuilder(subject="split-brain", options={"rule": "none", "opening": 2000})
+    builder = RunBuilder(
+        subject="split-brain", options={"rule": "none", "opening": 2000}, shown_options={"rule": "none"}
+    )
     run = store(builder.call(at_ms=0, took_ms=5), PASS)
     run.experiment.system.broken = "counts-visible"
-    run.experiment.system.options = {"rule": "none"}
     assert story_of(run).tested == (
         "split-brain (broken variant counts-visible, rule none), 3 nodes, simulation, seed 7"
     )

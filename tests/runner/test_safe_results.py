@@ -52,7 +52,7 @@ def run_command(*words):
 )
 def test_literal_passwords_are_hidden_and_restored(service):
     services = {"api": dict(service)}
-    hide_secrets({"system": {"services": services}})
+    hide_secrets([services])
     hidden = services["api"]
     assert "made-up" not in str(hidden)
     assert masking.expand(hidden) == service
@@ -64,7 +64,7 @@ def test_literal_passwords_are_hidden_and_restored(service):
 )
 def test_a_switch_is_no_secret(words):
     services = {"api": {"start": ["api", *words]}}
-    hide_secrets({"system": {"services": services}})
+    hide_secrets([services])
     assert services["api"]["start"] == ["api", *words]
 
 

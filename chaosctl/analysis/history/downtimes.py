@@ -16,7 +16,7 @@ from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 
 class Downtime(NamedTuple):
@@ -66,7 +66,7 @@ def own_exits(recording: Recording) -> list[Exited]:
     """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
     crashes = defaultdict(list)
     for fault in Phases.of(recording).faults:
-        for node in fault.row.targets if fault.row.kind == "crash" else ():
+        for node in fault.row.targets if fault.row.is_crash_start else ():
             crashes[node].append(fault)
     killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
     return [

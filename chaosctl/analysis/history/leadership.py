@@ -24,11 +24,11 @@ from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.events import EventName, event_rows, node_events
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import END_OF_TIME, EventRow
+from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.history.spans import merge_spans
-from chaosctl.experiment.model import TAKEOVER
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
+from chaosctl.support.units import END_OF_TIME
 
 
 @dataclass
@@ -150,7 +150,7 @@ def overlaps_of(recording: Recording, *, with_silent: bool = False) -> list[Over
     if not with_silent:
         terms = [replace(term, end_ns=known_until_ns(recording, term)) for term in terms]
     if polling_precision_ns(recording):
-        pauses = [fault for fault in fault_periods(recording, end_ns) if fault.row.kind == "pause"]
+        pauses = [fault for fault in fault_periods(recording, end_ns) if fault.row.fault.stops_node_as == "paused"]
         terms = [part for term in terms for part in _without_pauses(term, pauses)]
 
     lateness_ns = {row.time: _within_ns(row) for row in node_events(recording, recording.info.stepped_down_event or "")}
@@ -168,7 +168,8 @@ def leader_failures(recording: Recording) -> list[LeaderFailure]:
     terms = terms_of(recording)
     failures = []
     for fault in fault_periods(recording, end_of_run_ns(recording)):
-        if fault.row.details.get("until") == TAKEOVER and (old_term := leader_at(terms, fault.start_ns)):
+        is_aimed_at_leader = fault.row.fault.is_failover() and not fault.row.fault.when  # A trial aims by a message.
+        if is_aimed_at_leader and (old_term := leader_at(terms, fault.start_ns)):
             during = (term for term in terms if fault.start_ns < term.end_ns and term.start_ns <= fault.end_ns)
             successor = next((term for term in during if term.node != old_term.node), None)
             failures.append(LeaderFailure(fault, old_term, successor))

@@ -22,8 +22,8 @@ import msgspec
 
 from chaosctl.analysis.history.events import last_event_ns
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.history.spans import Span, merge_spans
+from chaosctl.faults.row import FaultRow
 
 PhaseName = Literal["all", "before", "faults", "after"]
 ALL: Final = "all"

@@ -15,7 +15,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.faults.row import FaultRow
 
 T = TypeVar("T")
 

@@ -21,8 +21,9 @@ from chaosctl.analysis.history.effects import attempts_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import FaultRow, MessageRow
+from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.faults.row import FaultRow
 from chaosctl.support.extensions import FIRST_TRIAL_FLOW
 from chaosctl.support.registry import load
 
@@ -222,7 +223,7 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[JoinedM
     crashes = [
         fault
         for fault in unfinished_faults
-        if fault.row.kind == "crash" and reached_nodes.intersection(fault.row.targets)
+        if fault.row.is_crash_start and reached_nodes.intersection(fault.row.targets)
     ]
     return crashes[:1]
 
@@ -325,7 +326,7 @@ def _fate_of(call: JoinedMessage, faults: Sequence[FaultPeriod]) -> Fate:
         return "lost" if call.is_lost else "unknown"
     fate = _FATES.get(call.answer.sent.type.partition("answer to ")[0], "unknown")
     # A server that does not sync forgets what it has confirmed.
-    crashes = [fault for fault in faults if fault.row.kind == "crash" and call.sent.dest in fault.row.targets]
+    crashes = [fault for fault in faults if fault.row.is_crash_start and call.sent.dest in fault.row.targets]
     return "unknown" if fate == "confirmed" and any(call.sent.time <= each.start_ns for each in crashes) else fate
 
 

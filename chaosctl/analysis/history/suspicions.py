@@ -18,8 +18,8 @@ from chaosctl.analysis.history.downtimes import downtimes_of
 from chaosctl.analysis.history.event_types.consensus import Suspected, SuspicionChange, Trusted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.spans import Span, intersect_spans
+from chaosctl.support.units import END_OF_TIME
 
 
 class Watch(msgspec.Struct, frozen=True):

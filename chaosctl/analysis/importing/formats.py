@@ -25,10 +25,11 @@ import msgspec
 from chaosctl.analysis.history.files.folder import FAULTS_FILE, invalid_file_error
 from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
 from chaosctl.analysis.importing.edn_lines import NumberedEntry, entries_by_line
 from chaosctl.analysis.importing.history_builder import ROW_TYPES, RawRow, build_history, excerpt, quote
+from chaosctl.faults.row import FaultRow
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
 

@@ -16,7 +16,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
-from chaosctl.analysis.history.records import FaultPhase, FaultRow, Operation
+from chaosctl.analysis.history.records import Operation
+from chaosctl.faults.row import FaultPhase, FaultRow, ForeignFault
 from chaosctl.support.text import shorten
 
 ROW_TYPES = ("invoke", "ok", "fail", "info")
@@ -258,15 +259,15 @@ class _NemesisLog:
             return
         self.active_occurrences[name] = self.next_occurrence
         self.next_occurrence += 1
-        details = {} if value is None else {"value": value}
-        self._add_row(name, self.active_occurrences[name], "applied", time_ns, details)
+        settings = {} if value is None else {"value": value}
+        self._add_row(name, self.active_occurrences[name], "applied", time_ns, settings)
 
     def _end(self, name: str, time_ns: int) -> None:
         self._add_row(name, self.active_occurrences.pop(name), "healed", time_ns, {})
 
-    def _add_row(self, name: str, occurrence: int, phase: FaultPhase, time_ns: int, details: dict[str, Any]) -> None:
-        row = FaultRow(time=time_ns, occurrence=occurrence, name=name, kind=NEMESIS, phase=phase, details=details)
-        self.faults.append(row)
+    def _add_row(self, name: str, occurrence: int, phase: FaultPhase, time_ns: int, settings: dict[str, Any]) -> None:
+        fault = ForeignFault(kind=NEMESIS, settings=settings)
+        self.faults.append(FaultRow(time=time_ns, occurrence=occurrence, name=name, fault=fault, phase=phase))
 
 
 # Transactions. As in Elle, each is a list of *micro-operations* such as ["r", key, value].

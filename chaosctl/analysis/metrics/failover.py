@@ -19,14 +19,11 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, leader_at, leader_failures, polling_precision_ns
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
+from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_S
-
-SILENCING_FAULTS = ("crash", "pause", "partition")
-"""The kinds of fault that stop all of a leader's heartbeats."""
 
 
 class DetectTime:
@@ -196,7 +193,7 @@ def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeri
 
 
 def _silences_until_repair(fault: FaultPeriod) -> bool:
-    return fault.is_cut_short and fault.row.kind in SILENCING_FAULTS
+    return fault.is_cut_short and fault.row.fault.silences_node
 
 
 def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
@@ -212,7 +209,7 @@ def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_
     started_faults = [fault for fault in faults if fault.start_ns <= ended_ns]
     active_faults = [fault for fault in started_faults if ended_ns <= fault.end_ns]
     for fault in active_faults:
-        if fault.row.kind in SILENCING_FAULTS:
+        if fault.row.fault.silences_node:
             return fault
 
     latest_fault = started_faults[-1]

@@ -21,10 +21,9 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.result import CheckResult, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 from chaosctl.support.user_code import is_user_file
 
 EXTENSION_FACTOR = 4

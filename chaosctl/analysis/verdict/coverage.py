@@ -35,7 +35,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT, FaultRow
+from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT
 from chaosctl.analysis.history.trials import has_warmed_up
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
@@ -47,6 +47,9 @@ from chaosctl.analysis.verdict.advice import (
 from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.overload import OVERLOADED, why_still_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.row import FaultRow
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -161,7 +164,7 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
-    slow_disks = {row.name or row.kind for row in recording.faults if "sync" in row.details}
+    slow_disks = {row.name for row in recording.faults if row.phase == "applied" and _slows_disk(row.fault)}
     if not recording.info.sees_messages and any_applied and not any_effect and not slow_disks:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
@@ -170,7 +173,7 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
 
     rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
-        rows_by_fault[row.name or row.kind].append(row)
+        rows_by_fault[row.name].append(row)
     for name, rows in rows_by_fault.items():
         has_started = any(row.phase == "applied" for row in rows)
         had_effect = any(row.touched for row in rows if row.phase == "healed")
@@ -184,19 +187,13 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             text = f'Fault "{name}" had no effect: chaosctl saw no sync of its target meanwhile. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
         elif not had_effect and not _is_excused_from_effect(recording, rows):
-            advice = rows[-1].why or _advice_for_effect(rows)
+            advice = rows[-1].why or rows[0].fault.advice_for_effect()
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
 
 
-def _advice_for_effect(rows: list[FaultRow]) -> str:
-    """Advise how to let a fault affect something, in a sentence without a full stop."""
-    details = next(row.details for row in rows if row.phase == "applied")
-    if details.get("probability", 1) < 1:
-        return "Raise its probability"
-    if "match" in details:
-        return "Change its `match`, or start it earlier"
-    return "Let it last longer, or change its target"
+def _slows_disk(fault: Fault) -> bool:
+    return isinstance(fault, Disk) and fault.mode == "slow"
 
 
 def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
@@ -210,12 +207,11 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
         # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
-        names_a_message = "message" in rows[0].details or "match" in rows[0].details
-        return not names_a_message
+        return not rows[0].fault.is_aimed_at_messages(rows[0])
     applied = [row for row in rows if row.phase == "applied"]
-    if rows[0].kind == "crash":
+    if isinstance(rows[0].fault, Crash):
         return any(nodes_down_at(recording, row.time) for row in applied)
-    return rows[0].kind == "partition" and any(row.cuts for row in applied)
+    return any(row.cuts for row in applied)
 
 
 # Operations that tested nothing.

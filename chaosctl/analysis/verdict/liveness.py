@@ -148,7 +148,7 @@ def _allowed_for_finding_ns(recording: Recording, finding: Overdue) -> int:
 def _fault_ends_ns(recording: Recording, finding: Overdue, checked_at_ns: int) -> Iterator[int]:
     """Yield each time at which a fault stopped hindering the system. That can be later than its recorded end."""
     # A fault can stall a task of a node for a fixed time. The end of the fault does not wake that task.
-    stalls_ns = {row.occurrence: row.details["stall_ns"] for row in recording.faults if "stall_ns" in row.details}
+    stalls_ns = {row.occurrence: row.stall_ns for row in recording.faults if row.stall_ns}
     for fault in fault_periods(recording, recording.info.load_end_ns):
         # A check may report an outage in the middle of a run. Faults that started after it cannot explain it.
         if fault.start_ns <= checked_at_ns:

@@ -35,8 +35,6 @@ MAX_GROUPS = 3
 MAX_NAMES = 5
 """A sentence counts the nodes if there are more than this."""
 
-STATE_BY_FAULT = {"crash": "down", "pause": "paused"}
-
 
 class _Missed(NamedTuple):
     """The operations that missed a threshold, and the start of a sentence about them."""
@@ -210,8 +208,8 @@ def _state_of_asked_node(call: Call, faults: Sequence[FaultPeriod]) -> str:
     """Return "down" or "paused" if the node was so at some time while the client waited for it, and otherwise ""."""
     for fault in faults:
         overlaps = fault.start_ns <= call.ended_ns and call.invoked.time < fault.end_ns
-        if overlaps and call.last.node in fault.row.targets and fault.row.kind in STATE_BY_FAULT:
-            return STATE_BY_FAULT[fault.row.kind]
+        if overlaps and call.last.node in fault.row.targets and fault.row.fault.stops_node_as:
+            return fault.row.fault.stops_node_as
     return ""
 
 

@@ -19,10 +19,10 @@ from chaosctl.analysis.history.event_types.runner import IterationFailed, Scenar
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT
+from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
-from chaosctl.support.units import NS_PER_S, round_rate
+from chaosctl.support.units import END_OF_TIME, NS_PER_S, round_rate
 
 MIN_CALLS = 10
 """With fewer operations in the calm times, their shares show nothing."""

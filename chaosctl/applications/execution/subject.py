@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING
 
 from chaosctl.applications.experiment.model import TrialExperiment
-from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.services.deployment.subject import ApplicationSubject
 from chaosctl.support.errors import MissingRequirement
 
@@ -19,7 +18,7 @@ class TrialSubject(ApplicationSubject):
 
     def check_machine(self) -> None:
         for trial in self.experiment.trials:
-            if why := why_not_on_this_system(trial.injected().kind):
+            if why := trial.injected().why_not_on_this_machine():
                 raise MissingRequirement(f"The trial {trial.kind} cannot run here: {why}.")
         super().check_machine()
 

@@ -1,7 +1,5 @@
 """The two faults that only trials inject. No file can name them, and a recording shows each as its parent."""
 
-from typing import Any
-
 from chaosctl.experiment.latency import ConstantSampler
 from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.network.effect import Effect
@@ -19,10 +17,6 @@ class HeldMessage(Delay):
 
     def impose(self, effect: Effect) -> None:
         effect.delay = ConstantSampler(SEPARATION_S)
-
-    def details(self) -> dict[str, Any]:
-        """Add the key by which a diagram tells a hold from a delay."""
-        return super().details() | {"until": "released"}
 
 
 class Isolation(Reset):

@@ -7,7 +7,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.faults import check_when
+from chaosctl.experiment.validation.faults import check_requirements, check_when
 from chaosctl.experiment.validation.scope import Selection
 from chaosctl.experiment.values import TomlTable
 from chaosctl.services.experiment.application_model import APPLICATION_WORKLOAD, require_application
@@ -37,7 +37,7 @@ class TrialScope(ApplicationScope[TrialExperiment]):
         for name, service in application.system.services.items():
             for key, place in service.setting_places.items():
                 diagnostics.inherited_places["system", "services", name, "settings", key] = place
-        return with_application(data, file)
+        return with_application(data, file, catalogue)
 
     @classmethod
     def expand(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -67,6 +67,7 @@ class TrialScope(ApplicationScope[TrialExperiment]):
             if not self.diagnostics.has_error_at(*path):
                 self._check_requests(trial, path)
                 self._check_services(trial, path)
+                check_requirements(self, trial.injected(), path)
                 self.check_fault(trial.injected(), path)
 
     def _check_requests(self, trial: TrialTable, path: KeyPath) -> None:

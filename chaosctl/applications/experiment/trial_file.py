@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.applications.experiment.trials import TrialTable
+from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.dump import as_written
@@ -81,13 +82,13 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path:
     return application_file
 
 
-def with_application(data: TomlTable, file: Path) -> TomlTable:
+def with_application(data: TomlTable, file: Path, catalogue: Catalogue) -> TomlTable:
     """Return `data` with the system, the requests and the effects of the application's `file`, which must be valid."""
     application = _read(file)
     apply_overrides(application, data.get("set", []))
 
     expand_short_form(application, Diagnostics(str(file)))
-    fill_plain_variables(application, Diagnostics(str(file)))
+    fill_plain_variables(application, catalogue, Diagnostics(str(file)))
     make_paths_absolute(application, file.parent.resolve())  # This file may be in another folder.
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 

@@ -6,7 +6,6 @@ from chaosctl.applications.plan.trials import default_plan, thorough_additions
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.trials import KnownRequest, WarmUp, route_of
 from chaosctl.experiment.suggestions import join_names
-from chaosctl.runner.portability import why_not_on_this_system
 from chaosctl.search.explore import MAX_OCCURRENCES, ExploreOptions
 from chaosctl.support.errors import BadInput
 
@@ -27,12 +26,10 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
     elif additions:
         notes.append(f"--thorough adds {len(additions)} trials: each kind of fault at every message.")
 
-    kinds = dict.fromkeys(trial.fault.injected().kind for trial in plan)
-    for kind in kinds:
-        if why := why_not_on_this_system(kind):
-            notes.append(f"The fault {kind}, because {why}.")
-            plan = [trial for trial in plan if trial.fault.injected().kind != kind]
-    return plan, notes
+    faults = [trial.fault.injected() for trial in plan]
+    reasons = {fault.kind: why for fault in faults if (why := fault.why_not_on_this_machine())}
+    notes += [f"The fault {kind}, because {why}." for kind, why in reasons.items()]
+    return [trial for trial, fault in zip(plan, faults, strict=True) if fault.kind not in reasons], notes
 
 
 def _requests_named(texts: Iterable[str], requests: list[KnownRequest]) -> list[KnownRequest]:

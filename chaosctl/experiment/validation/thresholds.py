@@ -122,9 +122,9 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
     if dimension == "node":
         return _node_error(scope, side)
-    if scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
+    if scope.diagnostics.has_error_at("faults") or any(fault.has_sides() for fault in scope.experiment.faults):
         return None
-    if any(fault.kind == "partition" for fault in scope.experiment.faults):
+    if any(fault.cuts_links for fault in scope.experiment.faults):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'
     return "there is no partition, so there are no sides."
 
@@ -149,11 +149,6 @@ def _region_error(scope: Scope, threshold: Threshold, dimensions: Collection[str
     if client_regions and region in (scope.regions or ()) and region not in client_regions:
         return f"{region} has no clients, because it is not in workload.regions."
     return None
-
-
-def _has_sides(fault: FaultTable) -> bool:
-    """Return whether a fault splits the nodes into a majority and a minority. A shape such as a ring does not."""
-    return fault.kind == "partition" and getattr(fault, "shape", None) in (None, "isolate")
 
 
 def _type_error(scope: Scope, threshold: Threshold) -> str | None:

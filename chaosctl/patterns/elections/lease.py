@@ -193,10 +193,11 @@ class Holder(Role["LeaseOptions"]):
                 await self.release()
                 await self.sleep(self.options.retry * self.random.uniform(0, MAX_BACKOFF_RETRIES))
 
+    operator_commands = {"ask": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `ask` asks for the lease at once."""
-        if command == "ask":
-            await self.request_lease()
+        await self.request_lease()
 
     async def request_lease(self) -> None:
         """Ask all grantors, under a token that no node has used before."""

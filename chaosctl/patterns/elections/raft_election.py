@@ -365,9 +365,11 @@ class Voter(Role["VoterOptions"]):
         self.state = FOLLOWER
         self.leader = None
 
+    operator_commands = {"stand": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `stand` starts an election at once (thesis, 3.10)."""
-        if command == "stand" and self.state != LEADER:
+        if self.state != LEADER:
             await self.become_candidate()
 
     # Heartbeats, and who leads (thesis, 6.4).

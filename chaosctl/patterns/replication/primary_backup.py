@@ -320,9 +320,11 @@ class Server(Role["PrimaryBackupOptions"]):
 
     # Changing the view: one copy goes on alone, and the other joins it again.
 
+    operator_commands = {"promote": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""
-        if command == "promote" and self.view == self.newest_view and self.view.backup == self.node_id:
+        if self.view == self.newest_view and self.view.backup == self.node_id:
             self.go_alone()
 
     def go_alone(self) -> None:

@@ -478,10 +478,10 @@ class Broker(Role["MessageTransactionOptions"]):
         self.emit(DeadLettered(message=gid, gid=gid, tries=stored.tries), durable=True)
         await self.store.sync("park")
 
+    operator_commands = {"redeliver": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `redeliver` delivers all dead letters again."""
-        if command != "redeliver":
-            return
         for stored in self.store.scan("dead/", StoredMessage).values():
             stored.tries = 0
             self.store.delete(f"dead/{stored.gid}")

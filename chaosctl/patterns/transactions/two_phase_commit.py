@@ -528,10 +528,10 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             # A participant that never prepared may get `Rollback` too. So finding nothing is no sign of a duplicate.
             await self.database.rollback_prepared(gid, then=partial(self.emit, Aborted(gid=gid), durable=True))
 
+    operator_commands = {"commit": {}, "abort": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
-        if command not in (Outcome.COMMIT, Outcome.ABORT):
-            return
         for gid in tuple(self.database.prepared()):
             if gid not in self.database.prepared():
                 continue  # The manager's decision came while we ended an earlier one.

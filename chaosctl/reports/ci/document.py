@@ -17,8 +17,8 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.clients import Window, availability_windows
+from chaosctl.faults.row import FaultRow, encode_fault
 
 AVAILABILITY_WINDOWS = 100
 """The number of time windows in `Report.availability`."""
@@ -88,9 +88,11 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         leaders=terms_of(run.recording),
         availability=availability_windows(run.recording, AVAILABILITY_WINDOWS) if has_true_times else [],
     )
-    return dict(msgspec.to_builtins(report))
+    return dict(msgspec.to_builtins(report, enc_hook=encode_fault))
 
 
 def schema() -> dict[str, Any]:
     """Return the JSON Schema that schemas/report.schema.json publishes."""
-    return {"$schema": "https://json-schema.org/draft/2020-12/schema", **msgspec.json.schema(Report)}
+    fault = {"type": "object", "description": "The keys of the fault, as in its table of the experiment file."}
+    generated = msgspec.json.schema(Report, schema_hook=lambda _fault_class: fault)
+    return {"$schema": "https://json-schema.org/draft/2020-12/schema", **generated}

@@ -25,9 +25,10 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.files.findings import Counterexample
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, Operation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.reports.formatting import time_text
 from chaosctl.support.text import printable, printable_json
+from chaosctl.support.units import END_OF_TIME
 
 MAX_OPERATIONS = 12
 """A drawing of this size fits on a page."""

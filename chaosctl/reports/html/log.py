@@ -16,8 +16,9 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo, cached_per_recording
-from chaosctl.analysis.history.records import END_OF_TIME, NOT_SENT, EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import NOT_SENT, EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
@@ -36,7 +37,7 @@ from chaosctl.reports.sequence.threads import (
 )
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.reports.transcript import Row, rows_in_order
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
 MAX_RECORDS = MAX_TOTAL_ROWS
 """Lines of the run's four files: as many as `entries_between` reads at once. A message takes two."""

@@ -9,8 +9,10 @@ from dataclasses import replace
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.faults.link_faults import LinkFault
+from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
@@ -32,7 +34,7 @@ class Arrows:
         self._far_side = far_side
         self._info = recording.info
         self._clients = {row.client for row in recording.operations}
-        self._crashes = [row for row in recording.faults if (row.kind, row.phase) == ("crash", "applied")]
+        self._crashes = [row for row in recording.faults if row.is_crash_start]
         self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
         followed = [message for message in scene.messages if message.thread in scene.calls]
         self._requests = {message.thread: message for message in scene.messages if self.is_request(message)}
@@ -145,8 +147,9 @@ class Arrows:
         return Rank.CLUE if is_aimed_at or is_of_evidence else Rank.STEP
 
 
-def _aims_at_a_message_type(fault: FaultRow) -> bool:
-    return fault.phase == "applied" and "message" in (fault.details.get("match") or {})
+def _aims_at_a_message_type(row: FaultRow) -> bool:
+    fault = row.fault
+    return row.phase == "applied" and isinstance(fault, LinkFault) and bool(fault.match and fault.match.message)
 
 
 def _is_new_broadcast(message: Sent) -> bool:

@@ -12,8 +12,9 @@ from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.files.findings import Evidence
 from chaosctl.analysis.history.files.search_documents import Step as Input
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.notes import event_kind

@@ -188,24 +188,24 @@ class Diagram:
 
     def _after_restart(self, step: Step) -> Step:
         """Draw a message where it arrived, if its receiver was still down when it was sent."""
-        if isinstance(step, Arrow) and not step.lost and "crash" in self._faults_at(step.receivers[0], step.time_ns):
+        if isinstance(step, Arrow) and not step.lost and "down" in self._stopped_as(step.receivers[0], step.time_ns):
             return replace(step, time_ns=max(step.time_ns, step.arrived_ns))
         return step
 
-    def _faults_at(self, node: str, time_ns: int) -> set[str]:
-        """Return the kinds of the faults that hold a node at this time."""
+    def _stopped_as(self, node: str, time_ns: int) -> set[str]:
+        """Return "down" and "paused" if faults keep a node so at this time."""
         rows = [fault.row for fault in self.faults if _is_active(fault, time_ns)]
-        return {row.kind for row in rows if node in row.targets and time_ns < row.resume_ns}
+        return {row.fault.stops_node_as for row in rows if node in row.targets and time_ns < row.resume_ns}
 
     def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> Row:
         states = tuple(self._state(name, time_ns, last_notes.get(name)) for name, _ in self.lifelines)
         return Row(step, states, is_split=self.wall is not None and _is_active(self.wall.partition, time_ns))
 
     def _state(self, node: str, time_ns: int, last: Note | None) -> State:
-        kinds = self._faults_at(node, time_ns)
-        if "crash" in kinds:
+        states = self._stopped_as(node, time_ns)
+        if "down" in states:
             return "down"
-        if "pause" in kinds:
+        if "paused" in states:
             return "paused"
         # A node may step down and win again within one instant.
         has_just_stepped_down = last is not None and last.kind == "steps-down" and last.time_ns >= time_ns

@@ -7,12 +7,13 @@ an event                   a note on its node, if it is evidence, changes the le
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
 
 from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.faults.partition import Partition
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.sequence.scene import Scene
@@ -25,21 +26,6 @@ from chaosctl.support.units import NS_PER_MS
 MAX_LOCAL_COMMIT_NS = NS_PER_MS // 2
 MAX_LOCAL_COMMIT_ENTRIES = 4
 """A transaction that commits this soon after it was prepared or decided has asked no other node."""
-
-
-class NodeFault(NamedTuple):
-    """How a fault is drawn on the lifelines of its targets."""
-
-    kind: NoteKind
-    start_words: str
-    end_words: str
-
-
-NODE_FAULTS = {
-    "crash": NodeFault("fault", "crash", "restart"),
-    "pause": NodeFault("pause", "pause", "resumes"),
-    "stall": NodeFault("pause", "one task stalls", "the stalled task resumes"),
-}
 
 
 class Notes:
@@ -67,11 +53,11 @@ class Notes:
         targets = tuple(fault.row.targets)
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         # It hits only certain messages, and their arrows show that.
-        is_aimed = "match" in fault.row.details or "message" in fault.row.details
-        if (style := NODE_FAULTS.get(row.kind)) and set(targets).issubset(self._info.nodes):
+        is_aimed = row.fault.is_aimed_at_messages(fault.row)
+        if (style := row.fault.lifeline_notes) and set(targets).issubset(self._info.nodes):
             if is_start:
                 text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
-                yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.kind, rank=rank)
+                yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.sign, rank=rank)
             else:
                 text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
                 text += by_whom
@@ -80,8 +66,10 @@ class Notes:
             text = describe_fault(row, self._info.nodes)
             is_optional = is_aimed and not scene.shows_each_fault  # Its arrows may get no row.
             yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
-        elif not is_aimed and row.kind not in ("operator", "command"):
-            text = "The partition heals" if row.kind == "partition" else printable(f'The fault "{row.name}" ends')
+        elif not is_aimed and not row.fault.is_instant and row.fault.target_kinds():
+            text = (
+                "The partition heals" if isinstance(row.fault, Partition) else printable(f'The fault "{row.name}" ends')
+            )
             yield Note(time_ns=row.time, text=text + by_whom, kind="recovery", rank=rank)
 
     def of_event(self, event: Emitted) -> Iterator[Note]:

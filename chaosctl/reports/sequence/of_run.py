@@ -16,8 +16,9 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
+from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
@@ -151,7 +152,7 @@ def _tie_order(entry: Entry) -> int:
     """Order one instant by cause: what the nodes did, the fault that this set off, and the connections it broke."""
     if isinstance(entry, Operation) and "connection-broken" in (entry.error or ()):
         return 2
-    return 1 if isinstance(entry, FaultRow) and "fired_by" in entry.details else 0
+    return 1 if isinstance(entry, FaultRow) and entry.trigger else 0
 
 
 # Lifelines.

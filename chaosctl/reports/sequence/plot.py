@@ -12,7 +12,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.records import Operation
+from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.scene import MAX_FAULTS, Scene, is_scripted
 from chaosctl.reports.sequence.steps import Note, Rank, Step
 from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Sent, Thread

@@ -14,20 +14,17 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
-from chaosctl.faults.network.labelled import SMTP_MESSAGE
-from chaosctl.reports.fault_text import describe_with_times, name_nodes
+from chaosctl.reports.fault_text import describe_with_times
 from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME
 
 MAX_LABEL_CHARS = 64
 
 NOUN_BY_VERB = {"SELECT": "read", "INSERT": "write", "UPDATE": "write", "DELETE": "write"}
 """What a folded arrow counts, by the first word of a label. All others count as messages."""
-
-FAULT_REMARKS = {"reset": "connection reset", "delay": "delayed", "partition": "blocked", "loss": "lost"}
 
 
 def diagram_of_request(flow: RequestFlow) -> Diagram:
@@ -107,13 +104,7 @@ def _arrow(hop: Hop) -> Arrow:
 def _remark(hop: Hop) -> str:
     if hop.fault is None:
         return "again" if hop.is_repeated else ""
-    if "race" in hop.fault.details or "until" in hop.fault.details:
-        return "held"
-    kind = hop.fault.kind
-    if kind == "status":
-        is_mail = hop.label == SMTP_MESSAGE and "mail_status" in hop.fault.details
-        return f"refused with {hop.fault.details.get('mail_status' if is_mail else 'status')}"
-    return f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
+    return hop.fault.fault.remark(hop.fault, hop.label)
 
 
 def _rank(hop: Hop) -> Rank:

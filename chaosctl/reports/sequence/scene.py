@@ -21,6 +21,8 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.faults.link_faults import LinkFault
+from chaosctl.faults.node_faults import Operator
 from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
     Action,
@@ -178,14 +180,14 @@ class Scene:
 
     def _aims_of(self, fault: FaultPeriod) -> Iterator[Action]:
         row = fault.row
-        if "match" in row.details:
+        if isinstance(row.fault, LinkFault) and row.fault.match:
             yield from (message for message in self.messages if row.occurrence in message.faults)
         actions = [entry for entry in self.entries if isinstance(entry, Action)]
         near = [action for action in actions if abs(action.row.time - fault.start_ns) <= MAX_TRIGGER_NS]
         for action in sorted(near, key=lambda action: abs(action.row.time - fault.start_ns)):
             node = action.row.process if isinstance(action, Sent) else action.row.node
-            is_trigger = action.name == "point_reached" or row.details.get("fired_by") == [node, action.name]
-            obeys = row.kind == "operator" and node in row.targets and action.row.time >= fault.start_ns
+            is_trigger = action.name == "point_reached" or (row.fired_by, row.trigger) == (node, action.name)
+            obeys = isinstance(row.fault, Operator) and node in row.targets and action.row.time >= fault.start_ns
             if is_trigger or (obeys and isinstance(action, Emitted) and "gid" in action.row.fields):
                 yield action
 

@@ -25,7 +25,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.transcript import Row, body_of, rows_in_order
 from chaosctl.support.units import NS_PER_MS

@@ -11,9 +11,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.records import EventRow, FaultRow
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import error_name
-from chaosctl.reports.fault_text import DATA_LOSS_BY_DISK_MODE
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
@@ -129,11 +130,11 @@ def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
             keys = [str(key).partition("/")[2] for key in event.fields.get("unsynced", ())]  # Of "role/key".
             # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
             unsynced = [key for key in keys if not key.startswith("seen/")] or unsynced
-    if unsynced and fault.kind == "crash":
+    if not isinstance(fault.fault, Crash):
+        return text
+    if unsynced:
         text += f"; not on disk: {', '.join(unsynced[:2])}"
-    if loss := DATA_LOSS_BY_DISK_MODE.get(str(fault.details.get("disk"))):
-        text += f", losing {loss}"
-    return text
+    return text + fault.fault.loss_phrase()
 
 
 def _point_words(point: str) -> str:

@@ -177,7 +177,7 @@ class NodeListener:
     def _on_event(self, node: str, report: EventReport, envelope: Envelope) -> None:
         event = self._record(node, report, envelope)
         self._members.saw_event(event)
-        self._schedule.saw_event(event)
+        self._schedule.saw_event(event.node, event.event)
         if self._script.waiting:  # Rarely true, and this is a hot path.
             self._script.saw_event(event)
 

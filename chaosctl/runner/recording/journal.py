@@ -17,8 +17,9 @@ from chaosctl.analysis.history.event_types.runner import (
     RunnerEvent,
 )
 from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import as_written
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.runtime import Runtime
 

@@ -10,6 +10,7 @@ from msgspec.structs import asdict, replace
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
+from chaosctl.faults.node_faults import Disk
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
 from chaosctl.node.host import Settings
@@ -125,7 +126,7 @@ class PatternSubject(Subject):
 
     def _backends_with_disk_faults(self) -> frozenset[str]:
         """Return the database servers that are the target of a disk fault."""
-        disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
+        disk_faults = [fault for fault in self.experiment.faults if isinstance(fault, Disk)]
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
         return frozenset(server_of(node) for node in self.databases) & targets
 
@@ -139,6 +140,9 @@ class PatternSubject(Subject):
         return [TimeLimit(length, f"system.options.{name}") for name, length in lengths.items() if length > 0]
 
     def why_not_simulated(self, file: Path) -> str:
+        expect = self.experiment.expect
+        if "simulation" not in expect.runtimes:
+            return f"expect.runtimes: cannot run in simulation: {expect.why}. Use `chaosctl run` without --simulate."
         if not self.backend_kinds:
             return ""
         option = "backend" if self.databases else "broker"
@@ -148,8 +152,10 @@ class PatternSubject(Subject):
         )
 
     def why_not_on_processes(self) -> str:
+        expect = self.experiment.expect
         if self.experiment.cpu is None:
-            return ""
+            problem = f"expect.runtimes: cannot run on processes: {expect.why}. Use `chaosctl run` with --simulate."
+            return "" if "processes" in expect.runtimes else problem
         return (
             "cpu: cannot run on processes, which use this machine's real processors. "
             "Use `chaosctl run --simulate`, or remove [cpu]."

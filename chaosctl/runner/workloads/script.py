@@ -51,7 +51,7 @@ class Script:
         self._send_triggered_steps(lambda trigger: trigger.saw_labelled(message))
 
     def saw_event(self, event: EventRow) -> None:
-        self._send_triggered_steps(lambda trigger: trigger.saw_event(event))
+        self._send_triggered_steps(lambda trigger: trigger.saw_event(event.node, event.event))
 
     def _send_triggered_steps(self, has_fired: Callable[[Trigger], bool]) -> None:
         fired = [(step, trigger) for step, trigger in self.waiting if has_fired(trigger)]

@@ -10,6 +10,7 @@ from functools import lru_cache
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
+from chaosctl.faults.node_faults import Operator
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, checks_need_messages, extend_plan, judge_in_simulation
@@ -102,4 +103,6 @@ def _simulate(job: ScheduleJob) -> ScheduleResult:
 
 def _count_effective_faults(recording: Recording) -> int:
     """Count the placed faults that affected a node or a message. Each logs at most one "healed" row, when it ends."""
-    return sum(1 for row in recording.faults if row.phase == "healed" and row.touched and row.kind != "operator")
+    return sum(
+        1 for row in recording.faults if row.phase == "healed" and row.touched and not isinstance(row.fault, Operator)
+    )

@@ -17,7 +17,7 @@ from random import Random
 from chaosctl.experiment.model import Experiment, FaultTable, When, means_clients
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, LinkFault
-from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.subjects import subject_of
 
@@ -46,7 +46,7 @@ def vary_faults(experiment: Experiment, random: Random, *, moves_crashes: bool =
         target = random.choice(experiment.system.node_names())
 
     for fault in faults:
-        if fault.kind == "crash" and not moves_crashes and fault.after in (None, *chosen_names):
+        if isinstance(fault, Crash) and not moves_crashes and fault.after in (None, *chosen_names):
             yield fault
             continue
         changes = _draw_strength(fault, random)
@@ -139,7 +139,7 @@ def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTi
     if fault.when is not None and fault.when.point != EVERY_POINT:
         return {}
     changes: FieldChanges = {"at": start_times.draw()}
-    can_crash_at_point = fault.kind == "crash" and subject_of(experiment).has_points
+    can_crash_at_point = isinstance(fault, Crash) and subject_of(experiment).has_points
     if fault.when is not None or (can_crash_at_point and random.random() < P_CRASH_AT_POINT):
         changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
     return changes
@@ -162,13 +162,15 @@ MEAN_REPEAT_GAP_S = 0.1
 def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
     """Return random new values for a fault's durations and other numbers, by field name."""
     changes: FieldChanges = {}
-    for name in type(fault).model_fields:
-        value = getattr(fault, name)
+    for name, value in fault:
         if isinstance(value, Range) and name != "at":
             length = value.draw(random) * MAX_TIME_FACTOR ** random.uniform(-1, 1)
             changes[name] = Range(length, length)
         elif isinstance(value, float):
             changes[name] = value * MAX_WEAKENING_FACTOR ** random.uniform(-1, 0)
+
+    for key, _problem in fault.model_copy(update=changes).contradictions():  # Such as a time that has no effect here.
+        changes.pop(key, None)
 
     length = fault.model_copy(update=changes).length()
     if fault.every is not None and length is not None and random.random() < P_REPEAT_AFTER_END:
@@ -199,7 +201,7 @@ def _draw_scope(fault: LinkFault, node: str, message_names: Sequence[str], rando
         changes |= _draw_link_end(fault, node, random)
 
     # Few messages are left, so the fault hits all of them.
-    if hasattr(fault, "probability"):
+    if "probability" in type(fault).model_fields:
         changes["probability"] = 1.0
     # Delays of clients' messages stay as the file has them. A client gives up after its timeout, and nodes may ignore
     # what comes later.
@@ -213,7 +215,7 @@ def _draw_scope(fault: LinkFault, node: str, message_names: Sequence[str], rando
 
 def _draw_link_end(fault: LinkFault, node: str, random: Random) -> FieldChanges:
     """Make `node` the fault's only receiver or its only sender. An end that the file restricts stays as it is."""
-    open_ends = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
+    open_ends = [key for key, end in (("dest", fault.dest), ("source", fault.source)) if end in (None, "all")]
     if not open_ends:
         return {}
     if len(open_ends) == 1:

@@ -11,9 +11,11 @@ from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, R
 from chaosctl.analysis.history.events import EventName, names_read
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, FaultRow
+from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.decide import checks_of_prefix, run_check
 from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.cluster.listener import EventReport
 from chaosctl.runner.cluster.members import INIT_CLIENT
@@ -34,6 +36,8 @@ _RUNNER_EVENTS: dict[str, tuple[type[RunnerEvent], ...]] = {
 }
 
 _decode_event = msgspec.json.Decoder(EventReport).decode
+
+CRASH = Crash()
 
 
 class Observation(NamedTuple):
@@ -119,8 +123,8 @@ class RunLog:
 
     def _record_crash(self, node: str) -> None:
         occurrence = sum(self._incarnations.values())
-        fault = partial(FaultRow, occurrence=occurrence, name="crash", kind="crash", targets=[node])
-        self.recorder.fault(fault(time=self.now_ns, phase="applied", details={"disk": "keep"}))
+        fault = partial(FaultRow, occurrence=occurrence, name=CRASH.kind, fault=CRASH, targets=[node])
+        self.recorder.fault(fault(time=self.now_ns, phase="applied"))
         self._record_runner_event(Killed, node)
         self._record_runner_event(Exited, node, status=KILLED_STATUS)
         self.now_ns += STEP_NS

@@ -4,6 +4,7 @@ Its clients send the user's own requests, from `operations` or from a scenario. 
 so it judges them by what they cause.
 """
 
+from collections.abc import Callable
 from typing import ClassVar, Literal
 
 from pydantic import Field
@@ -119,8 +120,8 @@ class ApplicationExperiment(ServiceExperiment):
         return False
 
     @classmethod
-    def tables_with_secrets(cls, data: TomlTable) -> dict[KeyPath, TomlTable]:
-        tables = super().tables_with_secrets(data) | tables_at(data, "expect", ("effects", "pending"))
+    def tables_with_secrets(cls, data: TomlTable, runs_programs: Callable[[object], bool]) -> dict[KeyPath, TomlTable]:
+        tables = super().tables_with_secrets(data, runs_programs) | tables_at(data, "expect", ("effects", "pending"))
         if isinstance(workload := data.get("workload"), dict) and "scenario" in workload:
             tables[("workload",)] = workload
         return tables

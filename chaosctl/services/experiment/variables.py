@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import PurePath
 from typing import Any
 
+from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.suggestions import unset_variable_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -32,9 +33,9 @@ COMMAND_KEYS = ("start", "scenario")
 SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 
-def fill_plain_variables(data: TomlTable, diagnostics: Diagnostics) -> None:
+def fill_plain_variables(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Replace the references in the plain texts of a parsed file, in place. Raises BadInput if one is not set."""
-    tables = ApplicationExperiment.tables_with_secrets(data)
+    tables = ApplicationExperiment.tables_with_secrets(data, catalogue.runs_programs)
     secret_paths = {path for table_path, table in tables.items() for path in _secret_paths(table, table_path)}
     earlier_error_count = len(diagnostics)
     for parent, path in list(_texts(data, ())):

@@ -29,9 +29,11 @@ from collections import Counter
 import msgspec
 
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.analysis.verdict.result import CheckResult
+from chaosctl.faults.row import FaultRow
+from tests.analysis.fault_rows import fault_row
 
 MS = 1_000_000
 """A millisecond in nanoseconds, the unit of all rows."""
@@ -161,15 +163,15 @@ class RecordingBuilder:
     def fault(self, from_ms: float, to_ms: float | None, touched: int = 1, **row) -> "RecordingBuilder":
         """Add a fault that affected `touched` messages or nodes. It never heals if `to_ms` is None."""
         defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
-        self._faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **defaults))
+        self._faults.append(fault_row(time=round(from_ms * MS), phase="applied", **defaults))
         if to_ms is not None:
-            self._faults.append(FaultRow(time=round(to_ms * MS), phase="healed", touched=touched, **defaults))
+            self._faults.append(fault_row(time=round(to_ms * MS), phase="healed", touched=touched, **defaults))
         return self
 
     def fault_row(self, phase: str, at_ms: float = 0, **row) -> "RecordingBuilder":
         """Add a single row of a fault, such as "never" for one that did not start."""
         defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
-        self._faults.append(FaultRow(time=round(at_ms * MS), phase=phase, **defaults))
+        self._faults.append(fault_row(time=round(at_ms * MS), phase=phase, **defaults))
         return self
 
     def message(self, process: str, dest: str, kind: str, delivered: int = 1, **body) -> "RecordingBuilder":

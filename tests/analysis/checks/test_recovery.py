@@ -27,7 +27,7 @@ restart_after = "100ms"
 LONG_TIMEOUTS = {
     "raft-election": 'heartbeat = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
     "bully": 'heartbeat = "500ms", suspect = "3s", answer_timeout = "1s"',
-    "primary-backup": 'heartbeat = "500ms", suspect = "5s", request_timeout = "3s"',
+    "primary-backup": 'heartbeat = "500ms", request_timeout = "3s"',
 }
 
 

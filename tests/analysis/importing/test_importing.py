@@ -267,7 +267,7 @@ def test_unrelated_log_lines_are_skipped(import_text):
 
 
 def test_native_history_includes_its_faults_file(import_text, tmp_path):
-    fault = '{"time":5,"occurrence":0,"name":"split","kind":"partition","phase":"applied"}\n'
+    fault = '{"time":5,"occurrence":0,"name":"split","fault":{"kind":"partition"},"phase":"applied"}\n'
     (tmp_path / "faults.jsonl").write_text(fault)
     imported = import_text(JSONL, "history.jsonl")
     assert rows_of(imported)[-1] == (0, "ok", "read", [1, 7])

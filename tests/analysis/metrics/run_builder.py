@@ -13,8 +13,9 @@ from typing import Self
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.metrics import measure_all
+from tests.analysis.fault_rows import fault_row
 
 MS = 1_000_000
 """A millisecond in nanoseconds, the unit of all rows."""
@@ -96,10 +97,10 @@ class RunBuilder:
         """Add a fault. It never ends if `to_ms` is None."""
         occurrence = len({fault.occurrence for fault in self.recording.faults})
         fields = {"occurrence": occurrence, "name": kind, "kind": kind} | row
-        self.recording.faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **fields))
+        self.recording.faults.append(fault_row(time=round(from_ms * MS), phase="applied", **fields))
         if to_ms is not None:
             healed = {"touched": 1} | fields
-            self.recording.faults.append(FaultRow(time=round(to_ms * MS), phase="healed", **healed))
+            self.recording.faults.append(fault_row(time=round(to_ms * MS), phase="healed", **healed))
         return self
 
     def message(self, at_ms: float, process: str, dest: str, status: str = "sent", **row) -> Self:

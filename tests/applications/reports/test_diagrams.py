@@ -35,7 +35,7 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
         [*(f"SELECT other_table_{n}" for n in range(9)), "SELECT stock", "UPDATE stock"], 110
     ):
         run.message(at_ms, "api", "db", type=label, connection=1, exchange=1)
-    run.fault(120, 121, "delay", details={"race": "twice"})
+    run.fault(120, 121, "delay")
     run.message(190, "", "", "delivered", id=run.messages[-1].id, faults=[0])
     run.message(150, "api", "db", type="UPDATE stock", connection=2, exchange=1)
     run.message(185, "api", "db", type="COMMIT", commits=True, connection=2, exchange=1)

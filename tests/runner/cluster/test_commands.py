@@ -42,7 +42,7 @@ def test_the_end_command_runs_however_the_run_ends(program, signal_number):
     assert wait_for_leftovers(program.mark) == []
     assert not marker.exists()
     rows = (program.newest() / "faults.jsonl").read_text()
-    assert json.loads(rows.splitlines()[0])["details"]["start"] == ["touch", str(marker)]
+    assert json.loads(rows.splitlines()[0])["fault"]["start"] == ["touch", str(marker)]
 
 
 def test_a_failed_start_command_makes_the_verdict_unknown(run_nodes):

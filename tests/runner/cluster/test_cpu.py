@@ -163,8 +163,8 @@ def test_processes_refuse_the_table(tmp_path):
 @pytest.mark.parametrize(
     ("system", "problem"),
     [
-        ('system = { command = ["node"] }\nworkload = { kind = "echo" }', "only simulated patterns"),
-        ('system = { service = { kind = "etcd" } }', "only simulated patterns"),
+        ('system = { command = ["node"] }\nworkload = { kind = "echo" }', "exists only for a pattern"),
+        ('system = { service = { kind = "etcd" } }', "exists only for a pattern"),
         ('system = { pattern = "two-phase-commit", options = { backend = "postgresql" } }', "needs a simulation"),
     ],
 )

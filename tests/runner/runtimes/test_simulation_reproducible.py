@@ -14,6 +14,8 @@ import pytest
 
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.faults.row import encode_fault
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
@@ -62,7 +64,7 @@ class HashingRecorder(Recorder):
         super().__init__(None, messages_wanted=True)
         self.hash = hashlib.sha256()
         self.rows = 0
-        self._encode = msgspec.json.Encoder().encode
+        self._encode = msgspec.json.Encoder(enc_hook=encode_fault).encode
         self.operation = self.event = self.message = self.fault = self.add_row  # type: ignore[method-assign, assignment]
 
     def add_row(self, row: object) -> None:
@@ -104,7 +106,11 @@ def test_earlier_runs_do_not_affect_the_recording() -> None:
 @pytest.mark.parametrize("python", PYTHONS)
 def test_other_versions_of_python_record_the_same_bytes(python: str) -> None:
     files = {name: load_file(path, catalogue()) for name, path in LIBRARY.items()}
-    names = [name for name, file in files.items() if file.system.pattern and "simulation" in file.expect.runtimes]
+    names = [
+        name
+        for name, file in files.items()
+        if isinstance(file, PatternExperiment) and "simulation" in file.expect.runtimes
+    ]
     digests = digests_in_subprocess(names, SEED, hash_seed="5", python=python)
     assert dict(zip(names, digests, strict=True)) == {name: digest(name, SEED) for name in names}
 

@@ -15,7 +15,7 @@ def test_an_application_cannot_fail_over():
     workload.pinned = false
     expect.effects.order = { get = "/orders" }
     """
-    with pytest.raises(BadInput, match=r"workload\.pinned: must be true for an application"):
+    with pytest.raises(BadInput, match=r"workload\.pinned: unknown key .* is for an application"):
         plan_of(application)
 
 

@@ -63,8 +63,8 @@ def test_each_replica_of_a_service_that_is_left_out_keeps_its_links():
 
 
 def test_a_recorded_application_loads_without_the_file_that_describes_its_server():
-    recorded = dump(load_file(SHOP, catalogue())).replace('kind = "redis"', 'kind = "own"')
-    assert load(recorded, replace(catalogue(), placeholder_kind="own")).system.services["broker"].kind == "own"
+    recorded = dump(load_file(SHOP, catalogue())).replace('kind = "redis"', 'kind = "missing.py"')
+    assert load(recorded, replace(catalogue(), is_for_recording=True)).system.services["broker"].kind == "recorded"
 
 
 def test_a_service_that_is_left_out_gets_no_fault():

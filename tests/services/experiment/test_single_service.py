@@ -193,7 +193,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service_file(start='"./kvd", "{peers}"'), "write {peers:8080}"),
         # Workloads, networks and faults.
         (service_file(top_level='workload = { kind = "shop" }'), 'a service cannot have the workload "shop"'),
-        (service_file(top_level='system.command = ["./kvd"]'), "only one of them"),
+        (service_file(top_level='system.command = ["./kvd"]'), "exists only for a Maelstrom node"),
         (
             service_file(top_level="network = { loss = 0.1 }", service_keys='network = "streams"'),
             'needs network = "packets"',

@@ -27,6 +27,7 @@ from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+from chaosctl.faults.node_faults import Operator
 
 
 class Obedience:
@@ -64,7 +65,7 @@ class ManualMeansManual:
         if recording.info.options.get("switch") != "manual":
             return passed("Nodes may take over automatically in this experiment.")
 
-        commands = [fault for fault in recording.faults if fault.kind == "operator" and fault.phase == "applied"]
+        commands = [row for row in recording.faults if isinstance(row.fault, Operator) and row.phase == "applied"]
         promotions: Counter[str] = Counter()
         for event in events_of(recording, Promoted):
             promotions[event.node] += 1

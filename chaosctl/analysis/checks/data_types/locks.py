@@ -22,11 +22,10 @@ from chaosctl.analysis.checks.evidence import operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 from chaosctl.node.messages import ErrorCode, error_name
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
 """The errors of a release which prove that its owner does not hold the lock."""

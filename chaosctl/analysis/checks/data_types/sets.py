@@ -264,7 +264,7 @@ def _explain_loss(
 def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evidence]:
     """Cite the node's first crash after this time, if there was one."""
     for row in recording.faults:
-        if row.phase == "applied" and row.kind == "crash" and node in row.targets and row.time > after_ns:
+        if row.is_crash_start and node in row.targets and row.time > after_ns:
             return [timed_evidence(f"{node} was killed", row.time, faults=(row.occurrence,))]
     return []
 

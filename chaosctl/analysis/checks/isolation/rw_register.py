@@ -37,7 +37,7 @@ from chaosctl.analysis.checks.isolation.saturation import (
 )
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
 from chaosctl.analysis.checks.values import StrictValue, hashable
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 ORDER_CLAUSES = {
     Order.NONE: " after it had read the same",

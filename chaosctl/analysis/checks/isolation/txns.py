@@ -18,7 +18,7 @@ from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 Key = Hashable
 """The key of a list or a register, as `values.hashable` returns it."""

@@ -31,7 +31,7 @@ from chaosctl.analysis.checks.isolation.digraph import Adjacency, strongly_conne
 from chaosctl.analysis.checks.isolation.graph import RW_KINDS, Edge, EdgeKind, Graph
 from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 
 class View:

@@ -36,8 +36,9 @@ from chaosctl.analysis.checks.linearizability.shrink import (
 )
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, violated
+from chaosctl.support.units import END_OF_TIME
 
 MAX_SHOWN_OPERATIONS = 7
 """Operations that a report lists as evidence."""

@@ -29,9 +29,9 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
+from chaosctl.support.units import END_OF_TIME
 
 BUDGETS = (1_000, 30_000, 500_000)
 """Configurations per object in each round.

@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 NO_STATE = -1
 """Stands in for a state number if there is none: a transition is impossible, or an operation implies no fixed state."""

@@ -36,7 +36,7 @@ import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, ReturnPoint, SearchPlan, Step, Transitions
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 MAX_MEMORY_BYTES = 350_000_000
 """A search gives up when its estimated memory exceeds this."""

@@ -45,7 +45,8 @@ import msgspec
 from chaosctl.analysis.checks.linearizability.models import Model, Register
 from chaosctl.analysis.checks.linearizability.plan import Step, timeline
 from chaosctl.analysis.checks.linearizability.search import SearchResult, search
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
+from chaosctl.support.units import END_OF_TIME
 
 Conflict = tuple[Step, ...]
 """Steps that have no valid order. Empty if there are none."""

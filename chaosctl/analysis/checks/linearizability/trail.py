@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, Pending, ReturnPoint, SearchPlan, StateNumber
 from chaosctl.analysis.checks.linearizability.search import Trail
-from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME
 
 Linearization = list[tuple[int, Hashable]]
 """Each step's number and the state after it, in the order in which they took effect."""

@@ -19,19 +19,16 @@ from chaosctl.analysis.history.downtimes import downtimes_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue
-from chaosctl.support.units import NS_PER_S
+from chaosctl.faults.node_faults import Stall
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 MAX_ANSWER_NS = 3 * NS_PER_S
 """How long an answer may take on a busy machine."""
 
 RECOVERY_NS = 5 * NS_PER_S
 """For this long after a fault, a correct node may still be unable to answer."""
-
-NODE_FAULTS = frozenset({"clock", "crash", "disk", "pause", "stall"})
-"""The kinds of faults that hinder a node itself, and not its network."""
 
 
 @dataclass(slots=True)
@@ -160,9 +157,9 @@ def _node_fault_spans(recording: Recording, allowed_ns: int) -> defaultdict[str,
 
     spans: defaultdict[str, list[Span]] = defaultdict(list)
     for fault in faults:
-        if fault.row.kind in NODE_FAULTS:
+        if fault.row.fault.hinders_node:
             # A stall holds one task of a node, and can outlast the fault's own period. So the node may stay silent.
-            end_ns = END_OF_TIME if fault.row.kind == "stall" else fault.end_ns
+            end_ns = END_OF_TIME if isinstance(fault.row.fault, Stall) else fault.end_ns
             for node in fault.row.targets:
                 spans[node].append((fault.start_ns, end_ns))
     for overload in overloads_of(recording):  # An answer may have waited in the outbox, or found it full.

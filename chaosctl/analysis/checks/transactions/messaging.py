@@ -34,6 +34,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.faults.node_faults import Operator
 from chaosctl.node.pattern import MESSAGE_BROKER
 from chaosctl.support.units import NS_PER_S
 
@@ -154,7 +155,7 @@ def _binding_redeliver_commands(recording: Recording) -> dict[str, int]:
     """
     command_ns: dict[str, int] = {}
     for fault in recording.faults:
-        if fault.phase == "applied" and fault.details.get("command") == "redeliver":
+        if fault.phase == "applied" and isinstance(fault.fault, Operator) and fault.fault.command == "redeliver":
             command_ns |= dict.fromkeys(fault.targets, fault.time)
     for start in events_of(recording, Started):
         if start.node in command_ns and start.time >= command_ns[start.node]:

@@ -34,9 +34,9 @@ from chaosctl.analysis.history.event_types.transactions import (
 )
 from chaosctl.analysis.history.events import events_of, incarnation_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.transactions import Branch, branches_of
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.support.units import END_OF_TIME
 
 
 class RefusalsJustified:

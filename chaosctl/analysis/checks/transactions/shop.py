@@ -36,13 +36,13 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.transactions import Settled
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, Operation
+from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.stock_levels import StockLevel, had_level, stock_levels
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 FINAL_READS = ("books", "sales", "charges")
 

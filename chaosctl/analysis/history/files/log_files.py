@@ -19,6 +19,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from chaosctl.analysis.history.records import Operation
+from chaosctl.faults.row import decode_fault
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import shorten
@@ -65,7 +66,7 @@ def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
 
     A truncated last line is skipped. Use `is_torn` to detect it.
     """
-    decode = msgspec.json.Decoder(row_type).decode
+    decode = msgspec.json.Decoder(row_type, dec_hook=decode_fault).decode
     for number, line in enumerate(read_lines(path), 1):
         try:
             row = decode(line)

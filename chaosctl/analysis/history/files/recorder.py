@@ -19,7 +19,8 @@ from chaosctl.analysis.history.files.log_files import bytes_to_append
 from chaosctl.analysis.history.files.seen_events import SeenEvents
 from chaosctl.analysis.history.files.stored_run import read_recording
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.faults.row import FaultRow, encode_fault
 from chaosctl.support.error_messages import cannot_write
 
 MAX_BUFFER_BYTES = 128 * 1024
@@ -118,7 +119,7 @@ class RowsFile:
         self._path = path
         self._rows: list[object] = []
         self._buffer = bytearray()
-        self._encode_lines = msgspec.json.Encoder().encode_lines
+        self._encode_lines = msgspec.json.Encoder(enc_hook=encode_fault).encode_lines
         try:
             self._descriptor = os.open(path, OPEN_FLAGS, 0o644)
         except OSError as error:

@@ -37,7 +37,8 @@ from chaosctl.analysis.history.files.log_files import StoredRows, is_torn, read_
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.files.search_documents import BaselineComparison, Step
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow
+from chaosctl.analysis.history.records import EventRow, MessageRow
+from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read

@@ -25,7 +25,8 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
+from chaosctl.support.units import END_OF_TIME
 
 ONLY_KEY = ""
 """The key in workloads that have a single object."""
@@ -210,7 +211,7 @@ def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], 
     """
     nodes = {read.call.last.node for read in reads}
     restarts_ns = [
-        fault.end_ns for fault in fault_periods(recording, end_of_run_ns(recording)) if fault.row.kind == "crash"
+        fault.end_ns for fault in fault_periods(recording, end_of_run_ns(recording)) if fault.row.is_crash_start
     ]
     lost = set()
     for write, missing_reads in vanished.items():

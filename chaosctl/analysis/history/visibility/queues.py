@@ -12,7 +12,7 @@ from collections.abc import Hashable
 
 from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -26,6 +26,7 @@ from chaosctl.analysis.history.visibility.accesses import (
     keyed_writes,
     missed_by_final_reads,
 )
+from chaosctl.support.units import END_OF_TIME
 
 
 def compare_queue(recording: Recording) -> Visibility:

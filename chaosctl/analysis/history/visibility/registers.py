@@ -18,7 +18,7 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.storage import Replaced
 from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.registers import (
     CanonicalJson,
     KeyValue,
@@ -42,6 +42,7 @@ from chaosctl.analysis.history.visibility.accesses import (
     split_transactions,
     vanished_writes,
 )
+from chaosctl.support.units import END_OF_TIME
 
 
 def compare_key_value(recording: Recording) -> Visibility:

@@ -16,7 +16,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.consensus import TaskAccepted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -35,6 +35,7 @@ from chaosctl.analysis.history.visibility.accesses import (
     unread_nodes,
     vanished_writes,
 )
+from chaosctl.support.units import END_OF_TIME
 
 
 def compare_growing_set(recording: Recording) -> Visibility:

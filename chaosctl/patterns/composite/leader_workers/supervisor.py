@@ -170,9 +170,11 @@ class Supervisor(Role[LeaderWorkersOptions]):
         """Return whether this node may take over from a silent leader without an operator's order."""
         return self.options.standby != "none" and self.options.switch != "manual"
 
+    operator_commands = {"promote": {}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` makes a standby lead."""
-        if command == "promote" and self.options.standby != "none":
+        if self.options.standby != "none":
             self.is_ordered = self.leader_term is None
 
     async def ask_to_lead(self, reason: Reason) -> None:

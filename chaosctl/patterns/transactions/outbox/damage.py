@@ -18,18 +18,16 @@ from chaosctl.patterns.transactions.events import Effects
 from chaosctl.patterns.transactions.outbox.protocol import Damaged, DiscrepancyKind, OutboxMessage, Receipt, StepOutcome
 
 
-async def damage_row(role: Role, kind: str) -> None:
+async def damage_row(role: Role, kind: DiscrepancyKind) -> None:
     """Cause a discrepancy of this kind in a random row that was not damaged before.
 
-    Nothing happens if `kind` is no `DiscrepancyKind`, there is no such row, it is locked, or too little money is left.
+    Nothing happens if there is no such row, it is locked, or too little money is left.
     """
-    if kind not in tuple(DiscrepancyKind):
-        return
     with suppress(RpcError, LockTimeout):
         if kind == DiscrepancyKind.MISSING_SOURCE:
             await _lose_sent_message(role)
         else:
-            await _damage_receipt(role, DiscrepancyKind(kind))
+            await _damage_receipt(role, kind)
 
 
 async def _damage_receipt(role: Role, kind: DiscrepancyKind) -> None:

@@ -42,6 +42,7 @@ from chaosctl.patterns.transactions.outbox.protocol import (
     Correct,
     Deliver,
     Delivered,
+    DiscrepancyKind,
     Forward,
     OutboxMessage,
     OutboxOptions,
@@ -282,12 +283,14 @@ class ResourceManager(Role[OutboxOptions]):
 
     # Reconciliation and audits.
 
+    operator_commands = {"reconcile": {}, "damage": {"kind": tuple(kind.value for kind in DiscrepancyKind)}}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
         """Obey an operator: `reconcile`; or `damage` a row, with the argument `kind`."""
         if command == "reconcile":
             await self.reconciler.run()
-        elif command == "damage":
-            await damage_row(self, arguments.get("kind", ""))
+        else:
+            await damage_row(self, DiscrepancyKind(arguments["kind"]))
 
     async def on_statement(self, statement: Statement) -> None:
         """Tell another node which of its messages arrived here."""

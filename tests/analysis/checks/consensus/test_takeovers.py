@@ -12,7 +12,7 @@ QUITS = f"stepped_down term=0 within_ns={100 * MS}"
 def polled(events, until_ms, kind="partition", nodes=3, until="takeover"):
     info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_terms": False}
     run = RecordingBuilder(f"@0 n1 {LEADS}; {events}", nodes, recovery_timeout_ns=4000 * MS, **info)
-    return run.fault(1000, until_ms, kind=kind, targets=["n1"], details={"until": until})
+    return run.fault(1000, until_ms, kind=kind, targets=["n1"], keys={"until": until})
 
 
 @pytest.mark.parametrize(

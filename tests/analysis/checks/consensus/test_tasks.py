@@ -94,7 +94,7 @@ def test_workers_reject_old_epochs(events, verdict):
 def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
     run = task_run(events, "1", options={"switch": switch})
     for node, at_ms in commands:
-        run.fault(at_ms, at_ms, name="person", kind="operator", targets=[node])
+        run.fault(at_ms, at_ms, name="person", kind="operator", keys={"command": "promote"}, targets=[node])
     assert run.check("manual-means-manual").result == verdict
 
 

@@ -125,20 +125,20 @@ def test_deliveries_are_limited(events, verdict):
 )
 def test_operator_revives_dead_letters(later_events, verdict):
     run = RecordingBuilder(f"{DEAD_LETTER}; {later_events}")
-    run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
+    run.fault_row("applied", 4500, kind="operator", targets=["n1"], keys={"command": "redeliver"})
     assert run.check("nothing-left").result == verdict
 
 
 def test_later_dead_letter_may_stay():
     run = RecordingBuilder(f"@5000 {DEAD_LETTER}")
-    run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
+    run.fault_row("applied", 4500, kind="operator", targets=["n1"], keys={"command": "redeliver"})
     assert run.check("nothing-left").result == "pass"
 
 
 @pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, "fail"), (1500, "fail"), (2000, "unknown")])
 def test_delayed_task_may_still_finish_a_transfer(stalled_ms, verdict):
     run = RecordingBuilder(DEBIT)
-    run.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * MS})
+    run.fault_row("armed", name="stall", kind="stall", targets=["n3"], stall_ns=stalled_ms * MS)
     run.fault_row("applied", GRACE_START_MS - 1000, name="stall", kind="stall", targets=["n3"], occurrence=0)
     run.fault_row("healed", GRACE_START_MS, name="stall", kind="stall", targets=["n3"], occurrence=0)
     assert run.check("eventual-atomicity").result == verdict

@@ -13,9 +13,10 @@ import pytest
 from chaosctl.analysis.history.files import recorder as recorder_module
 from chaosctl.analysis.history.files.recorder import ROWS_PER_BATCH, Recorder, RowsFile
 from chaosctl.analysis.history.files.seen_events import MAX_REMEMBERED_IDS, SeenEvents
-from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.support.errors import RunError
 from tests.analysis.checks.recording_builder import make_run_info
+from tests.analysis.fault_rows import fault_row
 from tests.logs import read_log
 
 RUN_INFO = make_run_info(nodes=1)
@@ -48,7 +49,9 @@ def test_folder_and_memory_give_the_same_recording(tmp_path):
     for recorder in (on_disk, in_memory):
         recorder.operation(make_operation(value={"key": [1, None, "é"]}, error=["abort", "x"], final=True))
         recorder.event(EventRow(time=2, node="n1", event="voted", id="n1/0/0", fields={"term": 3}))
-        recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied", groups=[["n1"]]))
+        recorder.fault(
+            fault_row(time=3, occurrence=0, name="split", kind="partition", phase="applied", groups=[["n1"]])
+        )
         recorder.message(make_message(7, faults=[0]))
 
     from_disk = on_disk.recording(RUN_INFO)
@@ -84,7 +87,7 @@ def test_batching_keeps_bytes_and_order(tmp_path):
 
 def test_faults_are_written_immediately(tmp_path):
     recorder = Recorder.to_folder(tmp_path)
-    recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied"))
+    recorder.fault(fault_row(time=3, occurrence=0, name="split", kind="partition", phase="applied"))
     assert b"split" in (tmp_path / "faults.jsonl").read_bytes()
 
 

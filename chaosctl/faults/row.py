@@ -1,0 +1,115 @@
+"""`FaultRow`, a row of faults.jsonl: a fault with what it has hit.
+
+A row holds the fault itself, with its type. So checks and reports ask the fault what it declares, or test its class.
+"""
+
+from typing import Any, Literal
+
+from pydantic import ValidationError
+
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.faults import FAULTS
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.hit import Hit
+from chaosctl.faults.node_faults import Pause
+from chaosctl.faults.wording import Names
+from chaosctl.support.registry import load
+from chaosctl.support.units import END_OF_TIME, to_ns
+
+FaultPhase = Literal["armed", "applied", "healed", "never"]
+"""The state of a fault.
+
+- `armed`: it waits for its trigger, such as a node that reaches a named point in its code.
+- `applied`: it has started.
+- `healed`: it has ended.
+- `never`: it did not start at all.
+"""
+
+
+class FaultRow(Hit, kw_only=True):
+    """A change in the state of a fault. The row "applied" has the whole `Hit`, and later rows have only its targets."""
+
+    time: int
+    occurrence: int
+    """Numbers all applications of faults in the run, from 0. An applied row and its healed row share it."""
+    name: str
+    kind: str = ""
+    """That of `fault`, for reports and for other programs. chaosctl's own rules ask `fault`."""
+    fault: Fault
+    phase: FaultPhase
+    touched: int = 0
+    """In a healed row, the number of messages or nodes that the fault affected."""
+    is_cut_short: bool = False
+    """In a healed row, whether chaosctl ended the fault only because `duration` was over. The file had no such end."""
+    why: str = ""
+    """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
+    stall_ns: int = 0
+    """In an armed row, for how long the node will stall. It ends the stall by itself, even if the fault has ended."""
+
+    def __post_init__(self) -> None:
+        self.kind = self.fault.kind
+
+    @property
+    def resume_ns(self) -> int:
+        """When an applied pause with `head_start` frees its nodes, unless it is healed first. Otherwise END_OF_TIME."""
+        fault = self.fault
+        return self.time + to_ns(fault.paused_s) if isinstance(fault, Pause) and fault.head_start else END_OF_TIME
+
+    @property
+    def is_crash_start(self) -> bool:
+        """Whether a fault kills its targets here."""
+        return self.phase == "applied" and self.fault.stops_node_as == "down"
+
+    @property
+    def trigger(self) -> str:
+        """In an applied row, the type of the message or the name of the event that started the fault, or ""."""
+        when = self.fault.when
+        return when.message or when.event or "" if when and self.fired_by else ""
+
+    @property
+    def met_no_traffic(self) -> bool:
+        """Whether this row ends a fault that `may_meet_no_traffic`, and has affected nothing."""
+        return self.phase == "healed" and not self.touched and self.fault.may_meet_no_traffic
+
+
+class ForeignFault(Fault):
+    """What a recording keeps of a fault that is not built in: a file of the user, or the nemesis of another tool.
+
+    Reading a recording must not execute the user's file, so the recording has the sentence that the fault has given.
+    """
+
+    sentence: str = ""
+    settings: dict[str, Any] = {}  # noqa: RUF012 - pydantic copies it.
+    """Its own keys."""
+
+    def clause(self, hit: Hit, names: Names) -> str:
+        return self.sentence
+
+
+def as_recorded(fault: Fault, hit: Hit | None, names: Names) -> Fault:
+    """Return the fault as reading faults.jsonl would give it, so that a run and its recording get the same verdict."""
+    if fault.kind in FAULTS:
+        return fault
+    written = as_written(fault)
+    shared = {key: value for key, value in written.items() if key in Fault.model_fields}
+    settings = {key: value for key, value in written.items() if key not in shared}
+    sentence = fault.clause(hit, names) if hit else ""
+    return ForeignFault.model_validate(shared | {"sentence": sentence, "settings": settings})
+
+
+def encode_fault(fault: object) -> object:
+    """Return the table of a fault, as `enc_hook` of msgspec."""
+    if not isinstance(fault, Fault):
+        raise TypeError(f"Encoding objects of type {type(fault).__name__} is unsupported")
+    return as_written(fault)
+
+
+def decode_fault(_annotation: type, table: Any) -> Fault:
+    """Return the fault that `encode_fault` has written, as `dec_hook` of msgspec. Raises ValueError."""
+    kind = table.get("kind") if isinstance(table, dict) else None
+    fault_class: type[Fault] = load(FAULTS[kind]) if isinstance(kind, str) and kind in FAULTS else ForeignFault
+    try:
+        return fault_class.model_validate(table)
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise ValueError(f"{'.'.join(map(str, first['loc']))}: {first['msg']}") from error
