@@ -8,7 +8,7 @@ or `LinkFault`, which already resolve the target.
 from collections.abc import Collection, Iterator
 from typing import ClassVar, Literal, Self
 
-from chaosctl.experiment.model import Contradiction, FaultTable, When
+from chaosctl.experiment.model import Contradiction, FaultTable, Match, When
 from chaosctl.experiment.targets import Target, target_entries
 from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control
@@ -92,6 +92,10 @@ class Fault(FaultTable):
         """
         return ""
 
+    def link_phrase(self, hit: Hit, names: Names) -> str:
+        """Return which links it affects, with a leading space: " between n1 and n2", " from n1 to the leader"."""
+        return f" between {names.of(hit.targets)}"
+
     def remark(self, hit: Hit, label: str) -> str:
         """Return what a diagram notes beside a message with this label that the fault has hit."""
         return self.kind
@@ -100,9 +104,14 @@ class Fault(FaultTable):
         """Return whether it hits only certain messages, which the user therefore expects to be sent."""
         return False
 
+    def single_messages(self) -> Match | None:
+        """Return the table by which it counts the messages to hit, if it has one."""
+        return None
+
     def message_limit(self) -> int | None:
         """Return how many messages it is to hit, or None if it has no such limit."""
-        return None
+        match = self.single_messages()
+        return match.count if match else None
 
     def advice_for_effect(self) -> str:
         """Return how to let it affect something next time, in a sentence without a full stop."""

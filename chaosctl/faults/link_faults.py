@@ -222,7 +222,6 @@ class LinkFault(Fault):
         return 1.0
 
     def link_phrase(self, hit: Hit, names: Names) -> str:
-        """Return who sends and receives the messages: " from n1 to the leader", " between nodes"."""
         if hit.sources and set(hit.sources) == set(hit.dests):
             is_everywhere = set(hit.sources) == set(names.all_nodes)
             return " between nodes" if is_everywhere else f" between {name_nodes(hit.sources)}"
@@ -237,8 +236,8 @@ class LinkFault(Fault):
     def is_aimed_at_messages(self, hit: Hit) -> bool:
         return self.selects_messages or bool(hit.label)
 
-    def message_limit(self) -> int | None:
-        return self.match.count if self.match else None
+    def single_messages(self) -> Match | None:
+        return self.match
 
     def advice_for_effect(self) -> str:
         if self.share() < 1:

@@ -10,7 +10,6 @@ Each kind of fault words its own `clause`. This module adds what all share, such
 from collections.abc import Sequence
 
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
@@ -37,9 +36,7 @@ def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
     """Describe a fault that had no effect. If it was for one link, name that: two followers may never talk."""
     if not (row.sources and row.dests):
         return f'fault "{row.name}" starts, but affects nothing'
-    link = f" between {name_nodes(row.targets)}"
-    if isinstance(row.fault, LinkFault):
-        link = printable(row.fault.link_phrase(row, Names(all_nodes)))
+    link = printable(row.fault.link_phrase(row, Names(all_nodes)))
     return f'fault "{row.name}" starts, but hits no message{link}'
 
 

@@ -11,7 +11,6 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
-from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
@@ -148,8 +147,8 @@ class Arrows:
 
 
 def _aims_at_a_message_type(row: FaultRow) -> bool:
-    fault = row.fault
-    return row.phase == "applied" and isinstance(fault, LinkFault) and bool(fault.match and fault.match.message)
+    match = row.fault.single_messages()
+    return row.phase == "applied" and bool(match and match.message)
 
 
 def _is_new_broadcast(message: Sent) -> bool:

@@ -21,7 +21,6 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import merge_spans
-from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
@@ -180,7 +179,7 @@ class Scene:
 
     def _aims_of(self, fault: FaultPeriod) -> Iterator[Action]:
         row = fault.row
-        if isinstance(row.fault, LinkFault) and row.fault.match:
+        if row.fault.single_messages():
             yield from (message for message in self.messages if row.occurrence in message.faults)
         actions = [entry for entry in self.entries if isinstance(entry, Action)]
         near = [action for action in actions if abs(action.row.time - fault.start_ns) <= MAX_TRIGGER_NS]
