@@ -101,6 +101,7 @@ class PatternExperiment(Experiment):
 
     subject_name = "pattern"
     noun = "a pattern"
+    has_own_defaults = False
 
     system: PatternSystem
     expect: PatternExpect = PatternExpect.model_construct()

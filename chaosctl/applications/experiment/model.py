@@ -6,7 +6,6 @@ from pydantic import Field
 
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.experiment.model import FaultTable, ScriptStep, Stage
-from chaosctl.experiment.values import TomlTable
 from chaosctl.faults.plan import fault_names
 from chaosctl.services.experiment.application_model import ApplicationExperiment, ApplicationLoad
 
@@ -61,7 +60,3 @@ class TrialExperiment(ApplicationExperiment):
         """The trials by name. Those without one are named after their faults: "reset", "reset-2" and so on."""
         names = fault_names([trial.injected().model_copy(update={"name": trial.name}) for trial in self.trials])
         return dict(zip(names, self.trials, strict=True))
-
-    def adjust_saved(self, data: TomlTable) -> None:
-        super().adjust_saved(data)
-        data.setdefault("trials", [])  # Without the key, this would be an application under load.
