@@ -32,6 +32,7 @@ class Promise(NamedTuple):
     allows: str
     workloads: tuple[str, ...] | None = None
     """None if it applies to every workload."""
+    is_about_leaders: bool = False
 
 
 PROMISES = {
@@ -40,8 +41,10 @@ PROMISES = {
     "at-least-once": Promise("messages may come twice", ("queue",)),
     "no-fsync": Promise("a power cut may lose data"),
     "no-durability": Promise("a crash may lose data"),
-    "stale-leader": Promise("an isolated leader may keep its claim, as in Raft without check-quorum"),
-    "no-failover": Promise("no node needs to take over from a failed leader"),
+    "stale-leader": Promise(
+        "an isolated leader may keep its claim, as in Raft without check-quorum", is_about_leaders=True
+    ),
+    "no-failover": Promise("no node needs to take over from a failed leader", is_about_leaders=True),
 }
 
 

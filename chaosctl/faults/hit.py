@@ -3,6 +3,8 @@
 A fault says "the leader", and its hit says "n2". Together they are all that checks and reports know of an occurrence.
 """
 
+from typing import Annotated
+
 import msgspec
 
 
@@ -19,7 +21,7 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """What its `to` stands for."""
     groups: list[list[str]] = []
     """The sides of a partition, if they do not overlap."""
-    cuts: list[list[str]] = []
+    cuts: list[Annotated[list[str], msgspec.Meta(min_length=2, max_length=2)]] = []
     """The links that a partition blocks, as [sender, receiver]."""
     label: str = ""
     """If it hits only the message that fired its trigger: the label of that, such as "COMMIT (INSERT orders)"."""

@@ -352,7 +352,7 @@ class Disk(NodeFault):
     kind: Literal["disk"] = "disk"
     mode: Literal["slow", "fsync-error", "full"]
     """What is wrong with the disk: `slow`, `fsync-error` or `full`."""
-    sync: Duration | None = None
+    sync: Duration | None = Field(None, gt=0)
     """With `slow`: the extra time that each sync takes."""
 
     @field_validator("mode", mode="before")

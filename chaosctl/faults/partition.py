@@ -120,6 +120,8 @@ class Partition(Fault):
         if self.target is not None and (self.groups is not None or self.shape in ("one-way", "ring")):
             form = f'shape = "{self.shape}"' if self.shape else "`groups`"
             yield Contradiction("", f"a partition with {form} has no `target`. Remove this key.")
+        if self.shape in ("bridge", "star") and len(target_entries(self.target)) > 1:
+            yield Contradiction("target", f"must be one node, because a {self.shape} has only one centre.")
         yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
@@ -241,7 +243,7 @@ class Partition(Fault):
             return _Layout(chain_cuts([*targets, *others]), targets)
         centre, *outer_nodes = targets + others
         cuts_around = bridge_cuts if self.shape == "bridge" else star_cuts
-        return _Layout(cuts_around(centre, outer_nodes), targets)
+        return _Layout(cuts_around(centre, outer_nodes), [centre])
 
 
 def _client_regions_at(end: Target, other_end: Target, control: Control) -> list[str]:

@@ -52,8 +52,10 @@ def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
         ('"order"', '"ordre"', ':4:.*"order"'),
         ('request = "order"', "", ":3:.*request: is missing"),
         ("[[trials]]", "set = 1\n[[trials]]", ":3:.*must be a list"),
+        ("[[trials]]", 'set = ["expect.thresholds=[]"]\n[[trials]]', ":3:.*has no effect"),
+        ("application =", "aplication =", ':2:.*Did you mean "application"'),
     ],
-    ids=["missing application", "misspelt request", "no request", "set is no list"],
+    ids=["missing application", "misspelt request", "no request", "set is no list", "idle set", "misspelt subject"],
 )
 def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
     with pytest.raises(BadInput, match=line_and_message):

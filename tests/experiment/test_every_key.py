@@ -425,12 +425,43 @@ OPERATOR = 'kind = "operator", target = "n1"'
             fault('kind = "operator", target = "transaction-manager", command = "abort"', "two-phase-commit"),
             "would ignore",
         ),
+        (fault('kind = "partition", shape = "star", target = ["n1", "n2"]'), "only one centre"),
+        (fault('kind = "disk", target = "n1", mode = "slow", sync = "0s"'), "above 0"),
+        (PATTERN + 'network.links = [{ from = "clients", to = "c1", loss = 0.5 }]', "to each other"),
+        (PATTERN + 'cpu.message = "1ms"\nexpect = { runtimes = ["processes"], why = "no" }', "[cpu]"),
+        (SERVICE + '[expect]\npromise = "stale-leader"', "no `leader` request"),
+        (SERVICE + '[workload]\nscenario = ["./test"]', "makes this an application"),
+        (APPLICATION + '[expect.effects]\nmail = { get = "/mails", operation = "order" }', "unknown operation"),
         (SERVICE + 'tls_name = "store"', "https://"),
         (SERVICE + 'member = "http://{address}"', "{peers:8080}"),
     ],
 )
 def test_key_that_lacks_or_contradicts_another_is_rejected_at_its_line(file, problem):
     assert problem in error_at_last_line(file)
+
+
+def test_override_may_leave_behind_only_the_keys_that_belong_to_what_it_replaces():
+    assert load(PATTERN, catalogue(), overrides=["duration=2s", f"workload.{STEP}"]).workload.script
+    with pytest.raises(BadInput, match="needs `retries`"):
+        load(pattern_with('rate = 9, backoff = "1s"'), catalogue(), overrides=["workload.rate=30", "faults=[]"])
+
+
+@pytest.mark.parametrize(
+    ("file", "setting"),
+    [
+        (NODE, "expect.checks=[]"),
+        (SERVICE, "expect.checks=[]"),
+        (SERVICE, "faults=[]"),
+        (SERVICE, "network.latency=1ms"),
+        (APPLICATION, "system.on_exit=fail"),
+    ],
+    ids=lambda text: text[-20:],
+)
+def test_saved_file_keeps_a_key_whose_subject_has_another_default(file, setting):
+    experiment = load(file, catalogue(), overrides=[setting])
+    assert experiment != load(file, catalogue())
+    assert load(dump(experiment), catalogue()).model_dump() == experiment.model_dump()
+    assert load(dump(experiment), catalogue()).network == experiment.network
 
 
 def test_stall_that_no_node_could_start_proves_nothing(simulate):

@@ -22,7 +22,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import GENERATED
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.dump import as_written
-from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.services.experiment.application_model import ApplicationExpect
@@ -50,11 +50,24 @@ def trial_file(
     name: str, application: str, overrides: Sequence[str], trial: TrialTable | None, description: str = ""
 ) -> str:
     """Return the text of a file with at most one trial."""
-    keys = {"name": safe_name(name), "description": description, "application": application, "set": list(overrides)}
+    inherited = [override for override in overrides if is_inherited(override)]
+    keys = {"name": safe_name(name), "description": description, "application": application, "set": inherited}
     lines = toml_assignments({key: value for key, value in keys.items() if value})
     if trial is not None:
         lines += ["", "[[trials]]", *toml_assignments(as_written(trial))]
     return "\n".join(lines) + "\n"
+
+
+def is_inherited(override: str) -> bool:
+    """Return whether an argument of `--set` changes a key that trials take from their application."""
+    keys_by_table = {"workload": INHERITED_WORKLOAD_KEYS, "expect": INHERITED_EXPECT_KEYS}
+    match parse_path(override.partition("=")[0].strip()):
+        case (str(table), *keys) if table in keys_by_table:
+            return not keys or keys[0] in keys_by_table[table]
+        case (table, *_):
+            return table in INHERITED_TOP_LEVEL_KEYS
+        case _:
+            return True  # It is malformed, which loading reports.
 
 
 def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path:
@@ -77,6 +90,11 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path:
     overrides = data.get("set", [])
     if not isinstance(overrides, list) or not all(isinstance(override, str) for override in overrides):
         diagnostics.add(("set",), 'must be a list such as ["system.environment.MODE=test"].')
+    else:
+        for number, override in enumerate(overrides):
+            if not is_inherited(override):
+                problem = "has no effect, because trials do not take this key from their application."
+                diagnostics.add(("set", number), f"{problem} Remove it, or write the key in this file.")
     diagnostics.raise_if_any()
     assert application_file is not None, "its absence has been raised"
     return application_file

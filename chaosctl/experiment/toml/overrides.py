@@ -36,13 +36,13 @@ def apply_overrides(data: TomlTable, overrides: Sequence[str]) -> tuple[dict[Key
 def _parse_override(override: str) -> tuple[KeyPath, object]:
     """Return the path and the value of `KEY=VALUE`. Raises ValueError with a message for the user."""
     key, equals, text = override.partition("=")
-    path = _parse_path(key.strip())
+    path = parse_path(key.strip())
     if not equals or path is None:
         raise ValueError("must look like workload.clients=16 or faults[0].at=5s.")
     return path, _parse_value(text.strip())
 
 
-def _parse_path(text: str) -> KeyPath | None:
+def parse_path(text: str) -> KeyPath | None:
     """Parse `faults[0].at` as ("faults", 0, "at"). Return None if the syntax is invalid."""
     parts: list[str | int] = []
     offset = 0
