@@ -35,7 +35,9 @@ from chaosctl.applications.experiment.trials import TRIALS, MessageTrigger, Tria
 from chaosctl.cli.app import COMMANDS, app
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
+from chaosctl.experiment.fault_table import FaultTable, Match, When
 from chaosctl.experiment.promises import PROMISES
+from chaosctl.experiment.table import Table
 from chaosctl.experiment.targets import EntryField, TargetField
 from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
 from chaosctl.experiment.toml.type_hints import dict_value_type, is_duration, is_share, list_item_type, union_members
@@ -74,8 +76,8 @@ TYPE_NAMES = (
     (TargetField, "[target](faults.md#targets)"),
     (EntryField, "[target](faults.md#targets)"),
     (model.Latency, "duration or [distribution](network.md#latency)"),
-    (model.When, "[trigger](faults.md#when)"),
-    (model.Match, "[table](faults.md#match)"),
+    (When, "[trigger](faults.md#when)"),
+    (Match, "[table](faults.md#match)"),
     (MessageTrigger, "[message](trials.md#the-message)"),
     (RequestTable, "[request](services.md#a-request-of-a-service)"),
 )
@@ -84,7 +86,7 @@ TYPE_NAMES = (
 class Key(NamedTuple):
     """A row in a table of keys."""
 
-    table: type[model.Table]
+    table: type[Table]
     attribute: str
     path: tuple[str | int, ...]
     """Where the key is, or would be, in `file`."""
@@ -139,7 +141,7 @@ def keys(directive: re.Match[str]) -> Iterator[Key]:
         yield Key(table, attribute, path, file, example, default_on_page or default or declared, meaning)
 
 
-def attribute_of(table: type[model.Table], key: str) -> str:
+def attribute_of(table: type[Table], key: str) -> str:
     """Return the name of the field that holds a key."""
     return {field.alias or name: name for name, field in table.model_fields.items()}[key]
 
@@ -173,7 +175,7 @@ def _merged(whole: TomlTable, part: TomlTable) -> TomlTable:
     return whole | part | {key: _merged(whole[key], part[key]) for key in shared}
 
 
-def _table_with(path: Sequence[Any], file: TomlTable) -> type[model.Table]:
+def _table_with(path: Sequence[Any], file: TomlTable) -> type[Table]:
     """Return the class of the table that has the key at this path, in the simplest subject that has such a key."""
     for subject in reversed(SUBJECTS):
         with suppress(KeyError):
@@ -183,19 +185,19 @@ def _table_with(path: Sequence[Any], file: TomlTable) -> type[model.Table]:
     raise KeyError(path)
 
 
-def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[model.Table]:
+def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[Table]:
     """Return the class of the table at this path below `table`, whose parsed TOML is `value`."""
     for step in path:
         value = value[step] if isinstance(step, int) else value.get(step, {})
         item = list_item_type(table) or dict_value_type(table)
         table = item or union_members(table.model_fields[attribute_of(table, step)].annotation)[0]
-        if table is model.FaultTable:
+        if table is FaultTable:
             table = load_fault(value["kind"])
         elif table is model.Latency:
             table = model.DISTRIBUTIONS[value["distribution"]]
         elif table is TrialTable:
             table = TRIALS[value["kind"]]
-    return cast("type[model.Table]", table)
+    return cast("type[Table]", table)
 
 
 def _key_row(key: Key) -> tuple[str, ...]:

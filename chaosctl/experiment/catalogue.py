@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Protocol
 
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 

@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from math import ceil
 from textwrap import wrap
 
-from chaosctl.experiment.model import Experiment, FaultTable
+from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
 from chaosctl.experiment.values import Range, duration_text, toml_assignments

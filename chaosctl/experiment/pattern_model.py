@@ -7,7 +7,8 @@ from typing import Any, Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.model import ExpectTable, Experiment, Placement, SystemTable, Table, TableWithOptions
+from chaosctl.experiment.model import ExpectTable, Experiment, Placement, SystemTable
+from chaosctl.experiment.table import Table, TableWithOptions
 from chaosctl.experiment.values import Duration
 from chaosctl.node.pattern import Pattern
 

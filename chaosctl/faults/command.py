@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.model import Need, Requirement
+from chaosctl.experiment.fault_table import Need, Requirement
 from chaosctl.experiment.values import Duration
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault

@@ -8,7 +8,7 @@ or `LinkFault`, which already resolve the target.
 from collections.abc import Collection, Iterator
 from typing import ClassVar, Literal, Self
 
-from chaosctl.experiment.model import Contradiction, FaultTable, Match, When
+from chaosctl.experiment.fault_table import Contradiction, FaultTable, Match, When
 from chaosctl.experiment.targets import Target, target_entries
 from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control

@@ -13,21 +13,9 @@ from typing import Any, ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
 
+from chaosctl.experiment.fault_table import Contradiction, Match, Need, Requirement, When
 from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import (
-    DISTRIBUTIONS,
-    Constant,
-    Contradiction,
-    Exponential,
-    Latency,
-    Lognormal,
-    Match,
-    Need,
-    Requirement,
-    Uniform,
-    When,
-    means_clients,
-)
+from chaosctl.experiment.model import DISTRIBUTIONS, Constant, Exponential, Latency, Lognormal, Uniform, means_clients
 from chaosctl.experiment.targets import Target, TargetField, target_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import check_end, check_message_filter, check_when

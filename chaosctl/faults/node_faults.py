@@ -15,7 +15,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
 
-from chaosctl.experiment.model import POWER_CUT, TAKEOVER, Contradiction, Need, Requirement
+from chaosctl.experiment.fault_table import POWER_CUT, TAKEOVER, Contradiction, Need, Requirement
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import words_with_paths
 from chaosctl.experiment.validation.scope import Scope

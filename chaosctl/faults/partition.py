@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
 
-from chaosctl.experiment.model import TAKEOVER, Contradiction
+from chaosctl.experiment.fault_table import TAKEOVER, Contradiction
 from chaosctl.experiment.targets import EntryField, RandomOf, Target, TargetEntry, TargetField, target_entries
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import check_end, words_with_paths

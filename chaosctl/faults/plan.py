@@ -14,7 +14,7 @@ from random import Random
 
 import msgspec
 
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault

@@ -20,7 +20,7 @@ from functools import partial
 from itertools import count
 from typing import Any, cast
 
-from chaosctl.experiment.model import FaultTable, When
+from chaosctl.experiment.fault_table import FaultTable, When
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit

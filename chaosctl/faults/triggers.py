@@ -20,7 +20,7 @@ That works only if the node is known in advance. Otherwise the node reports the 
 from collections import Counter
 from typing import NamedTuple
 
-from chaosctl.experiment.model import When
+from chaosctl.experiment.fault_table import When
 from chaosctl.experiment.validation.faults import POINT_SYNTAX
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault

@@ -22,7 +22,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.experiment.model import POWER_CUT
+from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.faults.node_faults import Crash
 from chaosctl.reports.formatting import format_rounded

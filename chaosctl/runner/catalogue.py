@@ -26,7 +26,7 @@ from chaosctl.support.user_code import is_user_file
 if TYPE_CHECKING:
     from chaosctl.analysis.metrics.metric import Metric
     from chaosctl.experiment.catalogue import Catalogue
-    from chaosctl.experiment.model import FaultTable
+    from chaosctl.experiment.fault_table import FaultTable
     from chaosctl.runner.workloads.workload import Workload
 
 

@@ -10,7 +10,8 @@ import pytest
 from pydantic import Field
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import FaultTable, Latency, Match
+from chaosctl.experiment.fault_table import FaultTable, Match
+from chaosctl.experiment.model import Latency
 from chaosctl.experiment.values import Duration, Range
 from chaosctl.faults import link_faults, partition
 from chaosctl.node.messages import Message

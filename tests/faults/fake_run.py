@@ -17,7 +17,8 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.experiment.model import Constant, FaultTable, NetworkTable
+from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.model import Constant, NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.load import load
-from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
 from chaosctl.runner.catalogue import catalogue, load_fault

@@ -25,7 +25,7 @@ from chaosctl.applications.records.trials import (
     Absence,
     Trial,
 )
-from chaosctl.experiment.model import When
+from chaosctl.experiment.fault_table import When
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Reset
 from chaosctl.faults.network.labelled import LabelledMessage

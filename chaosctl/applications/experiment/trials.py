@@ -11,7 +11,8 @@ from typing import ClassVar, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.applications.experiment.faults import HeldMessage, Isolation
-from chaosctl.experiment.model import Table, TableWithKinds, When
+from chaosctl.experiment.fault_table import When
+from chaosctl.experiment.table import Table, TableWithKinds
 from chaosctl.experiment.values import DurationRange, Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status

@@ -9,7 +9,7 @@ A fault starts `at` a time, at a trigger (the message or event in its `when`), o
 Times may be random, so each start is a `Range` from the earliest to the latest possible time.
 """
 
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Range, duration_text

@@ -15,7 +15,8 @@ that already has an error, because a second message would only mislead.
 from collections.abc import Collection
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import SIDES, FaultTable, Threshold
+from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath

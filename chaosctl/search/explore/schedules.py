@@ -20,7 +20,8 @@ from typing import Literal, NamedTuple, get_args
 from chaosctl.analysis.history.event_types.runner import PointReached, Ready
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
-from chaosctl.experiment.model import Experiment, FaultTable, Match, When
+from chaosctl.experiment.fault_table import FaultTable, Match, When
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall

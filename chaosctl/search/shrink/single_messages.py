@@ -20,18 +20,9 @@ from typing import Any, TypeVar
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
+from chaosctl.experiment.fault_table import FaultTable, Match
 from chaosctl.experiment.latency import typical_s
-from chaosctl.experiment.model import (
-    Constant,
-    Experiment,
-    FaultTable,
-    LinkRule,
-    Match,
-    NetworkTable,
-    ScriptStep,
-    WorkloadTable,
-    is_client,
-)
+from chaosctl.experiment.model import Constant, Experiment, LinkRule, NetworkTable, ScriptStep, WorkloadTable, is_client
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
 from chaosctl.runner.plan import Plan, make_plan

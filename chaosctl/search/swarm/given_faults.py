@@ -14,7 +14,8 @@ The faults are drawn from one random stream. If you add, remove or reorder a dra
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from chaosctl.experiment.model import Experiment, FaultTable, When, means_clients
+from chaosctl.experiment.fault_table import FaultTable, When
+from chaosctl.experiment.model import Experiment, means_clients
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Crash, Operator

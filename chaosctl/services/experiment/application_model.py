@@ -9,7 +9,8 @@ from typing import ClassVar, Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.model import Experiment, Table, WorkloadTable
+from chaosctl.experiment.model import Experiment, WorkloadTable
+from chaosctl.experiment.table import Table
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Duration, TomlTable
 from chaosctl.services.experiment.model import ServiceExpect, ServiceExperiment, tables_at

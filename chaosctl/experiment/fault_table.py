@@ -1,0 +1,210 @@
+"""The keys that every `[[faults]]` table has, and what loading a file asks of a fault.
+
+What a fault does, and how reports describe it, is in the subclass `Fault` of the package `faults`.
+"""
+
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import Any, ClassVar, Final, NamedTuple
+
+from pydantic import ConfigDict, Field
+
+from chaosctl.experiment.table import Table
+from chaosctl.experiment.targets import TargetField
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.values import (
+    DurationRange,
+    Range,
+    Share,
+)
+
+
+class When(Table):
+    """Starts a fault or a step at a message, an event or a named point. Use exactly one of these three."""
+
+    model_config = ConfigDict(populate_by_name=True)
+
+    message: str | None = None
+    """Waits until a node or a client sends a message of this type."""
+    event: str | None = None
+    """Waits until a node reports this event."""
+    point: str | None = None
+    """Waits until a node reaches this place in the pattern's code. `:pre` is just before the step, and `:post` just
+    after it. `*` matches any point."""
+    source: str | None = Field(None, alias="from")
+    """Counts only the messages from this sender. Default: every sender."""
+    dest: str | None = Field(None, alias="to")
+    """Counts only the messages to this receiver. Default: every receiver."""
+    node: str | None = None
+    """Counts only the events or points of this node. Default: every node."""
+    nth: int = Field(1, ge=1)
+    """Which occurrence fires the trigger. For the point `*`, counting begins at the start time of the fault."""
+    with_id: bool = False
+    """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which leaves
+    out polling. Each request has its own count."""
+    probability: Share = Field(1.0, gt=0, le=1)
+    """The chance that a matching message, event or point is counted."""
+
+
+POWER_CUT: Final = "lose-unsynced"
+"""The value of a crash's `disk` key that simulates a power cut."""
+
+
+class Match(Table):
+    """Which messages a fault affects."""
+
+    model_config = ConfigDict(populate_by_name=True)
+
+    message: str | None = None
+    """Selects the messages of this type. Default: every type."""
+    source: str | None = Field(None, alias="from")
+    """Selects the messages from this sender. Default: every sender."""
+    dest: str | None = Field(None, alias="to")
+    """Selects the messages to this receiver. Default: every receiver."""
+    nth: int = Field(1, ge=1)
+    """The first of the selected messages that the fault affects."""
+    count: int | None = Field(None, ge=1)
+    """How many messages the fault affects. Default: one if you set `nth`, and otherwise all."""
+
+
+TAKEOVER: Final = "takeover"
+"""The `until` of a fault that lasts until another node has taken over."""
+
+
+class Need(Enum):
+    """What a fault may need from the subject. Each `Scope` says which of these its subject lacks."""
+
+    PATTERN = auto()
+    """Nodes that obey chaosctl's control messages, and so make their own clock wrong or their own disk full."""
+    USER_PROGRAMS = auto()
+    """Programs of the user, which other programs of the user can disturb."""
+    OWN_PROCESSES = auto()
+    """Nodes that chaosctl has started."""
+    DATA_FOLDER = auto()
+    """Data in a folder that chaosctl has made."""
+    SYNCS = auto()
+    """Syncs to the disk that chaosctl sees."""
+    SIGNALS = auto()
+    """Programs that may handle a signal."""
+    CONNECTIONS = auto()
+    """TCP connections between the nodes."""
+    STREAMS = auto()
+    """A proxy that carries those connections."""
+    LABELS = auto()
+    """A proxy that reads the messages in those connections."""
+
+
+class Requirement(NamedTuple):
+    """A need of a fault, with the key that causes it."""
+
+    key: str
+    need: Need
+    advice: str = ""
+    """A sentence that says what to write instead."""
+
+
+class Contradiction(NamedTuple):
+    """A key that would be ignored, because it lacks another key or conflicts with one."""
+
+    key: str
+    """The empty string stands for the whole table."""
+    problem: str
+
+
+class FaultTable(Table):
+    """The keys of every fault. Each kind has keys of its own.
+
+    Without `at`, `when` and `after`, the fault starts at time 0.
+    """
+
+    can_hit_one_message: ClassVar[bool] = False
+    """Whether it can affect a single message inside a TCP stream."""
+    cuts_links: ClassVar[bool] = False
+    """Whether it blocks whole links, and lists them in the recording."""
+    is_instant: ClassVar[bool] = False
+    """Whether it ends as soon as it is applied."""
+    program_keys: ClassVar[tuple[str, ...]] = ()
+    """The keys that hold a program of the user with its arguments. chaosctl locates it, and hides secrets in it."""
+
+    name: str | None = None
+    """A name by which reports, and the `after` of other faults, refer to this fault."""
+    kind: str
+    """What goes wrong: a built-in kind of fault, or a Python file with your own."""
+    at: DurationRange | None = None
+    """When the fault starts, counted from the start of the workload. With `after`, it counts from the end of that other
+    fault. Default: at once."""
+    every: DurationRange | None = None
+    """Repeats the fault at this interval."""
+    duration: DurationRange | None = None
+    """How long the fault lasts. Default: until the experiment's `duration` is over."""
+    count: int | None = Field(None, ge=1)
+    """How often the fault happens at most. This needs `every` or `when`. Default: once, or with `every` until the
+    end."""
+    after: str | None = None
+    """Starts this fault when the fault with that name has ended."""
+    when: When | None = None
+    """Starts the fault at a message, an event or a point in the code."""
+    target: TargetField | None = None
+    """The nodes that the fault hits: names, a role, a region, `leader`, `follower`, `random`, `minority` or `all`. A
+    role or a region means all of its nodes, and `{ random = "worker" }` means one of them."""
+
+    def is_failover(self) -> bool:
+        """Return whether it lasts until another node takes over. The runner then decides when it ends."""
+        return False
+
+    def contradictions(self) -> Iterator[Contradiction]:
+        """Yield the keys that do not go together, whatever the system is."""
+        if self.is_instant and self.duration:
+            yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
+
+    def requirements(self) -> Iterator[Requirement]:
+        """Yield what it needs from the subject. Validation reports the first one that is not met."""
+        yield Requirement("kind", Need.OWN_PROCESSES)
+
+    @classmethod
+    def why_not_on_this_machine(cls) -> str:
+        """Return why it cannot run here, or "". Searches and stepwise runs then list it as not tried."""
+        return ""
+
+    def check_names(self, scope: Any, path: KeyPath) -> None:
+        """Report to a `Scope` the nodes, messages and other names in its own keys that the subject does not have."""
+
+    def target_kinds(self) -> tuple[str, ...]:
+        """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""
+        return ("node",)
+
+    def selects_only_its_trigger(self) -> bool:
+        """Return whether, in an application, it affects only the message in `when`, and ends with that."""
+        return False
+
+    def has_sides(self) -> bool:
+        """Return whether it splits the nodes into a majority and a minority. A partition such as a ring does not."""
+        return False
+
+    def extra_requests(self) -> int:
+        """Return how many requests each node must get while it is active, so that it can do all its work."""
+        return 0
+
+    def ends_after(self) -> Range | None:
+        """Return the length that a key of this kind sets, such as a crash's `restart_after`, or None.
+
+        This length counts from the moment at which the fault was applied, while `duration` counts from the time for
+        which it was scheduled.
+        """
+        return None
+
+    def length(self) -> Range | None:
+        """Return the length of one occurrence, or None if it lasts until the workload ends."""
+        if self.is_instant:
+            return Range(0.0, 0.0)
+        return self.ends_after() or self.duration
+
+    def total_length(self) -> Range | None:
+        """Return the time from the first start to the last end, or None if it lasts until the workload ends."""
+        length = self.length()
+        if length is None or self.every is None:
+            return length
+        if self.count is None:
+            return None
+        repeats = self.count - 1
+        return Range(repeats * self.every.low + length.low, repeats * self.every.high + length.high)

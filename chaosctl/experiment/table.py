@@ -1,0 +1,53 @@
+"""The base classes of the tables of an experiment file."""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar, Self
+
+from pydantic import BaseModel, ConfigDict, PrivateAttr
+
+from chaosctl.experiment.values import (
+    duration_text,
+)
+
+
+class Table(BaseModel):
+    """An immutable table of the file. Unknown keys are rejected, and values are not coerced."""
+
+    model_config = ConfigDict(extra="forbid", strict=True, frozen=True, allow_inf_nan=False, defer_build=True)
+
+
+class TableWithKinds(Table):
+    """A table of an extension whose key `kind` selects one of a fixed set of subclasses."""
+
+    noun: ClassVar[str]
+    """What an error calls such a table."""
+
+    @classmethod
+    def kinds(cls) -> Mapping[str, type[Table]]:
+        """Return the subclass for each `kind`."""
+        raise NotImplementedError
+
+
+class TableWithOptions(Table):
+    """A table with options, which its pattern or workload declares; load.py turns their durations into seconds."""
+
+    options: dict[str, Any] = {}
+    """The settings that belong to the chosen pattern or workload."""
+    _duration_names: frozenset[str] = PrivateAttr(frozenset())
+
+    def with_options(self, options: dict[str, Any], duration_names: frozenset[str]) -> Self:
+        """Return a copy with these options. `written_options` gives a unit to those in `duration_names`."""
+        table = self.model_copy(update={"options": options})
+        table._duration_names = duration_names
+        return table
+
+    def written_options(self) -> dict[str, Any]:
+        """Return the options as a file writes them."""
+        durations = {name: _with_unit(value) for name, value in self.options.items() if name in self._duration_names}
+        return self.options | durations
+
+
+def _with_unit(value: object) -> object:
+    if isinstance(value, list):
+        return [_with_unit(item) for item in value]
+    return duration_text(value) if isinstance(value, float) else value
