@@ -16,6 +16,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from itertools import product, starmap
+from random import Random
 from typing import Any, TypeVar
 
 from chaosctl.analysis.history.recording import Recording
@@ -24,7 +25,8 @@ from chaosctl.experiment.fault_table import FaultTable, Match
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Constant, Experiment, LinkRule, NetworkTable, ScriptStep, WorkloadTable, is_client
 from chaosctl.experiment.values import Range
-from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
+from chaosctl.faults.link_faults import Delay, Duplicate, LinkFault, Loss
+from chaosctl.faults.network.effect import Effect
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search.shrink.reduction import Reduction, ValueChange
@@ -132,8 +134,7 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
         if len(arrivals_ns[row.id]) > 1:
             faults.append(Duplicate(**keys))
 
-    # The new delays include those of all old faults, whether random or not.
-    kept = [fault for fault in experiment.faults if not (_is_random(fault) or isinstance(fault, Delay))]
+    kept = [fault for fault in experiment.faults if not _is_replaced(fault)]
     network = NetworkTable.model_construct(latency=Constant.model_construct(mean=latency_ns / NS_PER_S))
     return experiment.model_copy(update={"network": network, "faults": [*kept, *faults[-MAX_FAULTS:]]})
 
@@ -175,9 +176,29 @@ def _changes_for_report(original: Experiment, attempt: Experiment) -> dict[str, 
 
 
 def _is_random(fault: FaultTable) -> bool:
-    if isinstance(fault, Delay):
-        return fault.latency is not None or (fault.amount is not None and fault.amount.low != fault.amount.high)
-    return isinstance(fault, Reorder) or (isinstance(fault, Loss | Duplicate) and fault.probability < 1)
+    """Return whether chance decides what a fault does to a message."""
+    if not isinstance(fault, LinkFault):
+        return False
+    effect, random = _effect_of(fault), Random(0)
+    has_random_delay = effect.delay is not None and effect.delay(random) != effect.delay(random)
+    return has_random_delay or any(0 < share < 1 for share in (effect.loss, effect.duplicate, effect.reorder))
+
+
+def _is_replaced(fault: FaultTable) -> bool:
+    """Return whether faults on single messages take its place. They repeat every delay, whatever has caused it.
+
+    A fault that loses or duplicates all of its messages stays, because it is the shorter explanation.
+    """
+    if not isinstance(fault, LinkFault):
+        return False
+    effect = _effect_of(fault)
+    return not (effect.cut or effect.change or 1 in (effect.loss, effect.duplicate))
+
+
+def _effect_of(fault: LinkFault) -> Effect:
+    effect = Effect(lambda _source, _dest, _message_type: True)
+    fault.impose(effect)
+    return effect
 
 
 def _selectors(sent: list[MessageRow]) -> Iterator[tuple[MessageRow, float, Match]]:

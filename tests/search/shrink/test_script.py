@@ -7,6 +7,7 @@ import pytest
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
+from chaosctl.search.shrink.single_messages import record, with_single_messages
 from tests.conftest import plan_of
 from tests.reports.sequence.test_sequence import rows_as_text
 
@@ -65,3 +66,33 @@ def test_diagram_draws_the_commands_that_other_requests_have_applied(tmp_path, l
     rows = rows_as_text(read_run(run_in_simulation(plan_that_fails_at(later_request), tmp_path).folder))
     assert "n1>n2 propose, owner n1, number 1" in rows
     assert "n2>n1 propose, owner n2, number 1" in rows
+
+
+LAG = """
+from chaosctl import LinkFault
+
+class Lag(LinkFault):
+    def impose(self, effect):
+        effect.delay = lambda random: 0.1
+"""
+
+
+@pytest.mark.parametrize(
+    ("keys", "stays"),
+    [
+        ('kind = "lag.py"', False),
+        ('kind = "bandwidth", bytes_per_second = 999', False),
+        ('kind = "loss", probability = 0.5', False),
+        ('kind = "loss"', True),
+    ],
+)
+def test_single_messages_replace_a_fault_of_any_kind_whose_effect_they_repeat(keys, stays):
+    Path("lag.py").write_text(LAG)
+    plan = plan_of(f"""
+        duration = "1s"
+        system.pattern = "eventual"
+        faults = [{{ {keys}, name = "given", from = "n2", to = "n1" }}]
+    """)
+    faults = with_single_messages(plan.experiment, record(plan)).faults
+    assert any(fault.name == "given" for fault in faults) == stays
+    assert len(faults) > 1
