@@ -92,6 +92,11 @@ class Fault(FaultTable):
         """
         return ""
 
+    def noun_phrase(self, name: str | None = None) -> str:
+        """Return how a sentence refers to it, given its name in the run: "the delay" or 'delay "slow-disk"'."""
+        noun = self.noun or f"{self.kind} fault"
+        return f"the {noun}" if name in (None, self.kind) else f'{noun} "{name}"'
+
     def link_phrase(self, hit: Hit, names: Names) -> str:
         """Return which links it affects, with a leading space: " between n1 and n2", " from n1 to the leader"."""
         return f" between {names.of(hit.targets)}"

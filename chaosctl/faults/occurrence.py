@@ -36,6 +36,8 @@ class Occurrence(Hit, kw_only=True, eq=False):
 
     affected: set[str] = msgspec.field(default_factory=set)
     """Nodes whose state it changed. A crash of a node that is already down changes nothing."""
+    has_ended: bool = False
+    """Set by the schedule just before `Fault.undo`. A timer of the fault may still go off after that."""
 
     @property
     def affected_count(self) -> int:

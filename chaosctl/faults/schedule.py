@@ -309,13 +309,14 @@ class Schedule:
 
     def _end(self, occurrence: ScheduledOccurrence) -> None:
         """Undo an occurrence if it is still active, and schedule the faults that follow it."""
-        if occurrence.number in self._active:
+        if not occurrence.has_ended:
             self._undo(occurrence)
             if not self._has_load_ended:
                 self._schedule_followers(occurrence.planned)
 
     def _undo(self, occurrence: ScheduledOccurrence, *, is_cut_short: bool = False) -> None:
         del self._active[occurrence.number]
+        occurrence.has_ended = True
         occurrence.planned.fault.undo(occurrence, self._nodes)
         if occurrence.effect is not None:
             self._control.remove_effect(occurrence.effect)

@@ -22,6 +22,5 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
 `backends/` stands apart: it puts a real database or broker below a built-in pattern.
 
 Start reading at `deployment/subject.py`. The core finds that class and `ServicesScope` in `SUBJECTS`, and imports
-nothing from here. The keys of the TOML file are plain data, so they are with all others in `experiment/model.py` of
-the core.
+nothing from here. The keys of the TOML file are in `experiment/model.py` of this package.
 """

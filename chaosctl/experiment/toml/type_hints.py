@@ -48,6 +48,8 @@ def pydantic_error_text(error: Mapping[str, Any], annotation: Any, constraints: 
     """Translate one entry of pydantic's `ValidationError.errors()` into our message."""
     if error["type"] == "value_error":  # One of our validators raised it, so it already has our wording.
         return str(error["ctx"]["error"])
+    if error["type"] == "greater_than" and _describe_bounds(constraints) == " above 0":
+        return "must be above 0."  # It may be a duration, which pydantic has seen without its unit.
     if error["type"] == "too_short":
         return f"must have at least {_entries_text(error['ctx']['min_length'])}."
     if error["type"] == "too_long":

@@ -12,7 +12,6 @@ from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import describe_fault
@@ -67,10 +66,8 @@ class Notes:
             is_optional = is_aimed and not scene.shows_each_fault  # Its arrows may get no row.
             yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
         elif not is_aimed and not row.fault.is_instant and row.fault.target_kinds():
-            text = (
-                "The partition heals" if isinstance(row.fault, Partition) else printable(f'The fault "{row.name}" ends')
-            )
-            yield Note(time_ns=row.time, text=text + by_whom, kind="recovery", rank=rank)
+            text = printable(f"{row.fault.noun_phrase()} {row.fault.end_verb}{by_whom}")
+            yield Note(time_ns=row.time, text=text[0].upper() + text[1:], kind="recovery", rank=rank)
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
         """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
