@@ -99,11 +99,12 @@ def test_a_full_buffer_is_flushed(tmp_path, monkeypatch):
     assert 90 <= len(read_lines(tmp_path / "messages.jsonl.gz")) <= 100  # Only the last batch may still be buffered.
 
 
-def test_messages_can_be_omitted(make_recorder):
-    recorder = make_recorder(messages_wanted=False)
+def test_a_lean_recording_does_not_pass_for_one_with_all_messages():
+    recorder = Recorder.in_memory(messages_wanted=False)
     recorder.message(make_message())
-    recorder.close()
-    assert list(recorder.recording(RUN_INFO).messages()) == []
+    recording = recorder.recording(RUN_INFO)
+    assert list(recording.messages()) == []
+    assert list(recording.client_messages()) == [make_message()]
 
 
 def test_a_resent_event_is_dropped(make_recorder):
