@@ -225,12 +225,10 @@ def _index() -> Iterator[str]:
     yield _table(("key", "described in"), ((f"`{name}`", "<br>".join(sorted(links[name]))) for name in sorted(links)))
 
 
-def _options(header: str, options: type[msgspec.Struct], without: str = "") -> Iterator[str]:
+def _options(header: str, options: type[msgspec.Struct]) -> Iterator[str]:
     """Yield an example that begins with `header` and spells out the defaults, and then the table of the options."""
     lines, rows = [header], []
     for field in msgspec.structs.fields(options):
-        if field.name == without:
-            continue
         value = field.default_factory() if field.default is msgspec.NODEFAULT else field.default
         meaning, default = _split_default(option_docstrings(options)[field.name])
         rows.append((f"`{field.name}`", _type_text(field.type), default or _default_text(value, field.type), meaning))
@@ -336,7 +334,7 @@ def _workloads() -> Iterator[str]:
     for entry in entries:
         yield from (f"### {entry.name}", entry.text)
         header = f'[workload]\nkind = "{entry.name}"\n\n[workload.options]'
-        yield from _options(header, load_workload(entry.name).Options, without="retry")
+        yield from _options(header, load_workload(entry.name).Options)
 
 
 def _servers() -> Iterator[str]:

@@ -157,6 +157,9 @@ INDEFINITE_ERRORS = frozenset({ErrorCode.TIMEOUT, ErrorCode.CRASH})
 NO_CONNECTION = "no_connection"
 """The field of an error with which the adapter of a service says that it could not connect to its node."""
 
+HTTP_STATUS = "http_status"
+"""The field of an error in which the adapter of a service gives `Operation.status`."""
+
 OUTAGE_ERRORS = frozenset({ErrorCode.NODE_NOT_FOUND, ErrorCode.TEMPORARILY_UNAVAILABLE, ErrorCode.MALFORMED_REQUEST})
 """Errors that show that the system is not serving, unlike a refusal such as PRECONDITION_FAILED."""
 

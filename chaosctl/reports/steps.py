@@ -116,10 +116,10 @@ def _unreadable_since_ns(recording: Recording) -> int:
     # For each request (node, operation, argument), the calls that went unanswered since it last got an answer.
     failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
     for call in calls_of(recording):
-        request = call.invoked.node, call.invoked.f, repr(call.invoked.value)
+        request = call.node, call.invoked.f, repr(call.invoked.value)
         if call.is_answered:
             failures.pop(request, None)
-        elif call.invoked.node in nodes:
+        elif call.node in nodes:
             failures[request].append(call)
 
     failed_to_the_end = [calls for calls in failures.values() if calls[-1].invoked.final]

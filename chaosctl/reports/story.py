@@ -35,6 +35,7 @@ from chaosctl.reports.formatting import (
     span_text,
 )
 from chaosctl.reports.highlights import Highlight, highlights_of
+from chaosctl.reports.refusals import undeclared_status_hints
 from chaosctl.reports.steps import StepRow, step_headings, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, time_share_words, unit_of
 from chaosctl.support.text import plural, printable
@@ -140,6 +141,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):
         yield printable(overload)
+    yield from undeclared_status_hints(run.recording)
     yield from map(printable, likely_causes(run))
     info = run.recording.info
     is_explained = bool(info.short_timeouts and info.timeout_advice) and info.timeout_advice in verdict.why

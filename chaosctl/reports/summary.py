@@ -36,6 +36,7 @@ from chaosctl.reports.formatting import (
     time_text,
     with_deadline,
 )
+from chaosctl.reports.refusals import refusals_note
 from chaosctl.support.text import printable
 
 PHASE_COLUMNS = ("before", "faults", "after", "all")
@@ -142,6 +143,8 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
                 zeros.append(label)
 
     notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
+    if "availability" in metrics and (refusals := refusals_note(run.recording)):
+        notes.append(refusals)
     if run.recording.info.grace and any(label.startswith("operations") for label, *_ in rows):
         notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
     if time_share_words(run, "availability") and "availability" in metrics:

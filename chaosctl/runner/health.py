@@ -123,7 +123,7 @@ class Health:
             state.missed_rounds = 0
 
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
-        """Note how an operation ended that a client first sent to this node."""
+        """Note how an operation ended at this node. One that moves ends once at each node that it visits."""
         kind = self._workload.kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
@@ -174,6 +174,11 @@ class Health:
         if not successes.has_succeeded:
             return False
         return not successes.has_succeeded_since_fault or successes.refusals_since_success >= MAX_REFUSALS
+
+    def is_only_refused(self, route: Route) -> bool:
+        """Return whether a route answers again, but only with a correct "no", and has yet to succeed."""
+        state = self.routes[route]
+        return state.answer_count > 0 and state.failure is None and self.must_succeed_again(route)
 
     def must_serve(self, route: Route) -> bool:
         """Return whether to wait for a route: its kind can be expected, and no leader serves it instead."""
@@ -272,17 +277,23 @@ class Health:
         return [route for route in candidates if not self.routes[route].answer_count or route.kind in rejected_kinds]
 
     def leader_to_ask(self, route: Route) -> str | None:
-        """Return the leader to ask in place of this route's node, or None.
-
-        A program must be known to have followers for that: some node never served this kind before the faults.
-        """
+        """Return the leader to ask in place of this route's node, or None."""
         if self._is_removed(route.node):
             return next((node for node in self.serving_nodes() if not self._is_removed(node)), None)
-        if self._serving == Serving.EVERY_NODE_OR_LEADER:
-            return self._leader_instead_of(route)
-        peers = self._states_by_node(route.kind).values()
-        has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
-        return self._leader_instead_of(route) if has_followers and self._serving == Serving.AS_BEFORE else None
+        return self._leader_instead_of(route) if self._may_have_followers(route.kind) else None
+
+    def is_leader_unknown(self, route: Route) -> bool:
+        """Return whether a node rejects an operation as a follower would, and no leader is known to ask instead."""
+        is_follower = self._may_have_followers(route.kind) and self._may_be_follower(route)
+        return is_follower and not self.leader_to_ask(route)
+
+    def _may_have_followers(self, kind: str) -> bool:
+        """For a program that declares nothing, some node must never have served this kind before the faults."""
+        if self._serving != Serving.AS_BEFORE:
+            return self._serving == Serving.EVERY_NODE_OR_LEADER
+        return any(
+            peer.failed_before_faults and not peer.served_before_faults for peer in self._states_by_node(kind).values()
+        )
 
     def _leader_instead_of(self, route: Route) -> str | None:
         """Return the one node that serves what this node rejects, unless several nodes used to serve it."""

@@ -244,8 +244,11 @@ class Recovery:
         pauses = backoff()
         deadline_ns = self.clock.now_ns() + timeout_ns
         while pending:
-            answers_before = self.clients.tally.final_answers
-            self.clients.send_final_reads([self._redirect_to_leader(read) for read in pending])
+            reads = [self._redirect_to_leader(read) for read in pending]
+            extra_reads = self._reads_to_find_leader(reads)
+            # Answers to the extra reads are no progress, or they could prolong the wait for ever.
+            answers_before = self.clients.tally.final_answers + len(extra_reads)
+            self.clients.send_final_reads(reads + extra_reads)
             await self.clients.finish_all(next(pauses))
             pending = self.clients.final_reads.unanswered
             if self.clients.tally.final_answers > answers_before:
@@ -271,6 +274,14 @@ class Recovery:
         """Return the read addressed to the leader, if its own node is a follower that rejects it."""
         leader = self.health.leader_to_ask(self._route_of(read))
         return replace(read, node=leader or read.node)
+
+    def _reads_to_find_leader(self, reads: list[Invocation]) -> list[Invocation]:
+        """Return a read for each node that has none, if the leader may have moved since it last served."""
+        rejected = next((read for read in reads if self.health.is_leader_unknown(self._route_of(read))), None)
+        if rejected is None:
+            return []
+        asked = {read.node for read in reads}
+        return [replace(rejected, node=node) for node in self.workload.nodes if node not in asked]
 
     def _fails_permanently(self, read: Invocation) -> bool:
         return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS

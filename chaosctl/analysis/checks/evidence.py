@@ -119,7 +119,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     is_answered = call.outcome == "ok"
     has_result = _has_result_to_show(call)
 
-    node = call.last.node or call.invoked.node
+    node = call.node
     through = f" through {node}" if node else ""
     request = f if argument is None else f"{f} {value_text(argument)}"
     no_answer_mark = ", no answer" if mark_unanswered and not is_answered else ""

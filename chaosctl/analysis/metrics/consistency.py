@@ -110,7 +110,7 @@ class StaleReads:
         for call, is_stale in checked_reads(observed.recording):
             read = Observation(call.invoked.time, is_hit=is_stale)
             all_reads.append(read)
-            read_side = observed.phases.side_at(call.invoked.node, call.invoked.time)
+            read_side = observed.phases.side_at(call.node, call.invoked.time)
             if read_side is not None:
                 reads_by_side[read_side].append(read)
 

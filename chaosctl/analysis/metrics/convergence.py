@@ -88,7 +88,7 @@ def _write_lags(recording: Recording) -> list[Interval]:
         for write in read.missed + read.unmerged:
             last_miss_ns[write] = read.call.invoked.time
         if read.call.invoked.final:
-            last_final_reads[read.call.invoked.node, read.key] = read
+            last_final_reads[read.call.node, read.key] = read
     # Clients may repeat a final read. Only the last one of each node and key says that a write never arrived.
     never_seen = {write for read in last_final_reads.values() for write in read.missed}
 
@@ -109,7 +109,7 @@ def _unconfirmed_lags(observed: Observed) -> list[Span]:
     next_read_ns: dict[tuple[str, str], int] = {}  # By node and key.
     confirmed_ns: dict[Write, int] = {}
     for read in reversed(visibility_of(observed.recording).reads):
-        replica = read.call.invoked.node, read.key
+        replica = read.call.node, read.key
         until_ns = next_read_ns.get(replica, observed.phases.end_ns)
         for write in read.missed + read.unmerged:
             confirmed_ns[write] = max(until_ns, confirmed_ns.get(write, 0))

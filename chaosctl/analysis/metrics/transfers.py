@@ -132,7 +132,7 @@ def _share_of_exposed_audits(observed: Observed, exposures: list[_Exposure]) -> 
     observations = []
     for audit in successful_calls(observed.recording, "audit"):
         if not audit.invoked.final:
-            index = indexes_by_node.get(audit.invoked.node)
+            index = indexes_by_node.get(audit.node)
             is_exposed = index is not None and index.encloses(audit)
             observations.append(Observation(audit.invoked.time, is_hit=is_exposed))
     return shares_by_phase(observed, observations)

@@ -124,7 +124,7 @@ def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -
     observed = Observed(recording)
     calls = []
     for call, is_stale in checked_reads(recording):
-        is_on_side = selection.side in ("", observed.phases.side_at(call.invoked.node, call.invoked.time))
+        is_on_side = selection.side in ("", observed.phases.side_at(call.node, call.invoked.time))
         if is_stale and is_on_side and selection.phase in observed.phases_at(call.invoked.time):
             calls.append(call)
     claim = f"{len(calls)} of {count_text(threshold.samples, 'read')} missed an acknowledged write"

@@ -119,8 +119,8 @@ def _calm_spans(recording: Recording) -> list[Span]:
 
 def _best_availability(calls: list[Call]) -> float:
     """Return the availability of the best node. A follower may refuse all that its leader serves."""
-    nodes = {call.invoked.node for call in calls}
-    return max(mean(int(call.is_in_time) for call in calls if call.invoked.node == node) for node in nodes)
+    nodes = {call.node for call in calls}
+    return max(mean(int(call.is_in_time) for call in calls if call.node == node) for node in nodes)
 
 
 def _rate_advice(recording: Recording) -> str:

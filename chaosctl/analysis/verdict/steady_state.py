@@ -143,12 +143,12 @@ def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
 
     A follower that refuses all writes is healthy if its leader accepts them. A timeout is no refusal, and stays in.
     """
-    served_by_node = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
+    served_by_node = {(call.node, call.invoked.f) for call in calls if call.outcome == "ok"}
     served_anywhere = {f for _, f in served_by_node}
 
     remaining_calls = []
     for call in calls:
-        is_served_here = (call.invoked.node, call.invoked.f) in served_by_node
+        is_served_here = any((node, call.invoked.f) in served_by_node for node in call.nodes)
         is_served_only_elsewhere = call.invoked.f in served_anywhere and not is_served_here
         is_refusal_of_follower = is_served_only_elsewhere and call.error != "net-timeout"
         if not is_refusal_of_follower and call.error not in ORDINARY_REFUSALS:

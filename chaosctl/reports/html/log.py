@@ -35,7 +35,7 @@ from chaosctl.reports.sequence.threads import (
     entries_between,
     work_id,
 )
-from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.sequence.words import answer_words, sent_words, words_for
 from chaosctl.reports.transcript import Row, rows_in_order
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
@@ -185,11 +185,11 @@ class _Steps:
 
     def _of_operation(self, row: Operation) -> Step:
         call = self._calls[row.index]
-        index, node = call.invoked.index, row.node or call.invoked.node
+        index, node = call.invoked.index, call.node
         request, reply = self._requests.get(index), self._replies.get(index)
         if reply and (reply.delivered_ns or 0) > call.ended_ns:
             reply = None  # The client had given up.
-        words = request_words(call) if row.type == "invoke" else answer_words(call)
+        words = sent_words(call) if row.type == "invoke" else answer_words(call)
         arrow = Arrow(
             time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_of_request=True, operation=index
         )

@@ -15,7 +15,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
-from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
 from chaosctl.support.units import NS_PER_MS
 
 FAR_CLIENT = f"{CLIENT} "
@@ -54,10 +54,10 @@ class Arrows:
             return Arrow(
                 time_ns=row.time,
                 senders=(client,),
-                receivers=(row.node,),
-                label=request_words(call),
+                receivers=(call.node,),
+                label=sent_words(call),
                 arrived_ns=(request.delivered_ns or 0) if request else 0,
-                lost=frozenset([row.node] if request and request.lost_because else []),
+                lost=frozenset([call.node] if request and request.lost_because else []),
                 is_of_request=True,
                 rank=rank,
                 operation=thread,
@@ -69,7 +69,7 @@ class Arrows:
         if reply is not None and reply.delivered_ns is not None and reply.delivered_ns <= row.time:
             sender = reply.row.process
         elif row.is_answer:
-            sender = row.node or call.invoked.node
+            sender = call.node
         else:
             return Note(time_ns=row.time, lifelines=(client,), text=words, rank=rank, operation=thread)
         return Arrow(

@@ -372,7 +372,7 @@ def _faults_to_blame(
 
 def _went_to_leader(recording: Recording, call: Call) -> bool:
     """Return whether a client asked a leader. Such an operation needs no forwarding, and so fewer rows."""
-    terms = [term for term in terms_of(recording) if term.node == call.invoked.node]
+    terms = [term for term in terms_of(recording) if term.node == call.node]
     return any(term.start_ns <= call.invoked.time < term.end_ns for term in terms)
 
 
@@ -443,7 +443,7 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if scene.faults and not is_explained and (takeover or not says_enough):
         since_ns = takeover.start_ns if takeover else scene.start_ns
         successes = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
-        at_new_leader = [call for call in successes[:MAX_CANDIDATES] if takeover and call.invoked.node == takeover.node]
+        at_new_leader = [call for call in successes[:MAX_CANDIDATES] if takeover and call.node == takeover.node]
         served = most_telling(at_new_leader or successes, hit)
         if victim is None and not scene.evidence.last_ns:
             since_ns = scene.start_ns - MAX_OVERDUE_NS
@@ -482,8 +482,8 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
         value = call.invoked.value
         return call.invoked.f, value[:1] if isinstance(value, list) else None
 
-    others = {node for group in fault.row.groups if first.invoked.node not in group for node in group}
-    beyond = (call for call in calls if call.invoked.node in others and call.ended_ns < fault.end_ns)
+    others = {node for group in fault.row.groups if first.node not in group for node in group}
+    beyond = (call for call in calls if call.node in others and call.ended_ns < fault.end_ns)
     return [call for call in beyond if target(call) == target(first)]
 
 

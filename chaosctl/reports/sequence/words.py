@@ -74,6 +74,12 @@ def request_words(call: Call) -> str:
     return printable(f"{call.invoked.f} {_value_text(call.invoked.value)}".strip())
 
 
+def sent_words(call: Call) -> str:
+    """Return the words on the arrow to the node that was asked last, such as "propose 7, refused by n2"."""
+    refusers = printable(" and ".join(call.last.refused_by))
+    return f"{request_words(call)}, refused by {refusers}" if refusers else request_words(call)
+
+
 def answer_words(call: Call) -> str:
     """Return "ok: value 36", without what only repeats the request. An error names its operation: "read: timeout"."""
     if call.outcome != "ok":

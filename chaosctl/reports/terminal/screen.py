@@ -30,6 +30,7 @@ from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.highlights import in_brief
 from chaosctl.reports.outline import Need, Outline, outline_of
+from chaosctl.reports.refusals import refusals_note
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
@@ -160,7 +161,8 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
         yield _Section(_Priority.FAULTS, tables, unless=_Priority.OUTLINE)
 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
-    for notes in (story.not_tried, problems):
+    refusals = refusals_note(run.recording, only_notable=True)
+    for notes in (story.not_tried, problems, [refusals] if refusals else []):
         yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
     if story.metrics:
         yield _Section(_Priority.METRICS, [Group("", highlights_table(story, width))])

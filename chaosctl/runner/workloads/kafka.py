@@ -123,7 +123,7 @@ class Kafka(Workload):
         return invocation.value[:1] if invocation.f == "send" else []
 
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
-        return Invocation("send", [key, next(self._next_message)])
+        return Invocation("send", [key, next(self._next_message)]) if kind == "send" else None
 
     def small_script(self) -> list[Invocation]:
         poll = Invocation("poll", {"0": 0})

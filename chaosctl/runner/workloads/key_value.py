@@ -139,9 +139,12 @@ class KeyValue(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         if kind == "read":
             return Invocation("read", [key, None])
-        if kind == "write" and key not in self._keys_set_aside:
+        if key not in self._keys:  # It was set aside.
+            return None
+        if kind == "write":
             return Invocation("write", [key, next(self._next_value)])
-        return None
+        old_value = self._last_seen[int(key)]
+        return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
     def small_script(self) -> list[Invocation]:
         """Return operations on one key. Two reads of one write can already show a value that goes back."""

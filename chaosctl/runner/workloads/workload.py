@@ -57,10 +57,6 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
 
-    retry: Literal["no", "elsewhere"] = "no"
-    """For a system whose followers refuse requests and do not forward them. With "elsewhere", a refused client asks the
-    leader or the next node, within its timeout. With "no", the operation fails. Failover needs neither."""
-
     def shares(self) -> dict[str, float]:
         """Return the highest share of the load that each operation can have with these options.
 
@@ -99,6 +95,8 @@ class Outcome(msgspec.Struct, frozen=True):
     """What the history shows for an operation that is ok."""
     error: list[Any] | None = None
     """The error's name, optionally followed by a text."""
+    status: int = 0
+    """As in `Operation`."""
 
 
 def require_int(value: Any) -> int:
@@ -241,7 +239,10 @@ class Workload:
         return []
 
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
-        """Return a new operation of this kind on only this key, or None if the key must be left alone."""
+        """Return a new operation of this kind on only this key, or None if the key must be left alone.
+
+        After a probe was refused, the runner also asks for the kind "read", so that the next cas knows the value.
+        """
         return None
 
     def retry(self, invocation: Invocation) -> Invocation | None:

@@ -19,6 +19,7 @@ from itertools import product, starmap
 from random import Random
 from typing import Any, TypeVar
 
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.fault_table import FaultTable, Match
@@ -142,11 +143,14 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
 def script_of(plan: Plan, recording: Recording, duration_s: float) -> list[ScriptStep]:
     """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
     steps = []
-    for row in recording.operations:
-        if row.type == "invoke" and not row.final and 0 <= row.time < to_ns(duration_s):
-            step = {"at": f"{row.time}ns", "node": row.node, "f": row.f}
-            steps.append(ScriptStep.model_validate(step | {"value": plan.workload.script_value(row.f, row.value)}))
-    return steps
+    for call in calls_of(recording):
+        # A step of a script never moves, so it goes straight to the node that was asked last, at that time.
+        sent_ns = max(call.last.refused_by.values(), default=call.invoked.time)
+        if not call.invoked.final and 0 <= sent_ns < to_ns(duration_s):
+            value = plan.workload.script_value(call.invoked.f, call.invoked.value)
+            step = {"at": f"{sent_ns}ns", "node": call.node, "f": call.invoked.f, "value": value}
+            steps.append(ScriptStep.model_validate(step))
+    return sorted(steps, key=lambda step: step.at or 0)
 
 
 def record(plan: Plan) -> Recording | None:

@@ -112,7 +112,7 @@ class RunLog:
 
     def _end(self, client: str, outcome: Outcome) -> None:
         request = self._scope.requests[client]
-        self._operations.record_outcome(self._waiting_clients.pop(client), request.node, request.invocation, outcome, 0)
+        self._operations.record_outcome(self._waiting_clients.pop(client), request.node, request.invocation, outcome)
 
     def _record_event(self, node: str, report: EventReport, cause: int, timer: int) -> None:
         self._event_count += 1

@@ -33,7 +33,7 @@ import msgspec
 
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import read_settings
-from chaosctl.node.messages import NO_CONNECTION, RUNNER, ErrorCode
+from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
@@ -193,18 +193,23 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
             raise Refused("no connection was free within the timeout")
         value = mask(driver.perform(operation))
     except Refused as refused:
-        error_reply = {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
+        error_reply = _error_reply(refused.code, refused)
         return error_reply | {NO_CONNECTION: True} if isinstance(refused, NoConnection) else error_reply
     except Indeterminate as error:
         # We do not know whether the operation happened, and CRASH is Maelstrom's code for that. A read changes nothing
         # either way, so it can count as failed.
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if driver.system.is_read_only(name) else ErrorCode.CRASH
-        return {"type": "error", "code": int(code), "text": mask(str(error))}
+        return _error_reply(code, error)
 
     reply = {"type": f"{name}_ok"}
     if field := driver.system.value_field(name):
         reply[field] = value
     return reply
+
+
+def _error_reply(code: ErrorCode, error: Refused | Indeterminate) -> JsonObject:
+    reply = {"type": "error", "code": int(code), "text": mask(str(error))}
+    return reply | {HTTP_STATUS: error.status} if error.status else reply
 
 
 def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:

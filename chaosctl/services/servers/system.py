@@ -52,10 +52,12 @@ class Refused(Exception):
     """The operation was certainly not done. With `is_broken`, the client is not used again.
 
     The default `code` counts as an outage. A healthy server that says no, as for a held lock, is PRECONDITION_FAILED.
+    After the default code, the client offers the operation to another node. `status` is as in `Operation`.
     """
 
-    def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False) -> None:
+    def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False, status: int = 0) -> None:
         super().__init__(text)
+        self.status = status
         self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
         self.is_broken = is_broken
         self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
@@ -66,7 +68,11 @@ class NoConnection(Refused):
 
 
 class Indeterminate(Exception):
-    """The operation may have been done, or may still be done."""
+    """The operation may have been done, or may still be done. `status` is as in `Operation`."""
+
+    def __init__(self, text: str = "", *, status: int = 0) -> None:
+        super().__init__(text)
+        self.status = status
 
 
 class ServerNode(msgspec.Struct, frozen=True):

@@ -63,7 +63,7 @@ FIGURES = {
         "n4 leads",
         "n4>client ok",
         "The partition heals",
-        ".*n5 discards 55",
+        ".* discards 55",
         "acknowledged-kept: ",
     ],
     "paxos/promise-unsynced": [
@@ -76,7 +76,7 @@ FIGURES = {
     ],
     "message-transaction/no-check": ["n2>n1 half message", "n2 commits", "n2 crash", "n2 restart", "nothing-left: "],
     "lease/holder-crash": ["n1 crash", "n5>!n1,n2,n3,n4 ask for the lease", "n2,n3,n4>n5 granted", "n5 leads"],
-    "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 4", "n2 steps down"],
+    "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 5", "n2 steps down"],
     "outbox/refusals": ["n.>n. deliver", "n. refuses", "n.>n. deliver", "n. has compensated"],
     "outbox/lossy": [r"n.>!n. (\w+)"],
     "tcc/manager-crash": [

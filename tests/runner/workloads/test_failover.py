@@ -72,7 +72,7 @@ def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     writes = [row for row in recording.messages() if row.type == "write" and row.src.startswith("c")]
     moved = [call for call in workload_calls(recording) if call.invoked.node != call.home]
 
-    assert len(writes) == len(calls_of(recording, "write"))
+    assert len(writes) == sum(len(call.nodes) for call in calls_of(recording, "write"))  # Again only after a refusal.
     assert {call.home for call in moved} == {"n2"}
     assert max(call.due_ns for call in moved) < 5.2 * NS_PER_S
 
@@ -159,9 +159,10 @@ def test_a_client_that_fails_over_begins_a_new_session(simulate):
 def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
     """Until the next election, the other nodes refuse. A request that then went to the old leader would time out."""
     election = ["system.pattern=raft-election", faults('kind = "crash", target = "leader"')]
-    refused = simulate(RAFT, overrides=election)
-    patient = simulate(RAFT, overrides=[*election, "workload.options.retry=elsewhere"])
-    assert refused.metric("availability", phase="faults") < 0.99 < patient.metric("availability", phase="faults")
+    calls = workload_calls(simulate(RAFT, overrides=election).finished.recording)
+    moved = [call for call in calls if call.last.refused_by and call.due_ns > NS_PER_S]
+    assert moved
+    assert not any(call.has_timed_out for call in moved)
 
 
 @pytest.mark.parametrize(

@@ -27,8 +27,7 @@ from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 from chaosctl.support import registry
-from chaosctl.support.errors import BadInput
-from tests.conftest import plan_of, text_of
+from tests.conftest import plan_of
 
 NODES = ("n1", "n2", "n3")
 
@@ -93,11 +92,6 @@ def test_clients_use_the_accounts_that_the_pattern_has():
         system = { pattern = "saga", options = { accounts = 2 } }
     """)
     assert plan.workload.options.accounts == 2
-
-
-def test_a_misspelt_retry_is_refused():
-    with pytest.raises(BadInput, match="elsewhere"):
-        plan_of(text_of("saga/no-fault"), overrides=["workload.options.retry=elsewere"])
 
 
 def test_a_hot_bank_uses_two_accounts_alone():

@@ -302,12 +302,12 @@ class _SessionHistory:
         for number, call in enumerate(calls):
             if call.invoked.f in WRITES and call.outcome != "fail":  # A read may show even a write that timed out.
                 written = self._written_pair(call)
-                self._versions[written] = None if written in self._versions else Version(call.invoked.process, number)
+                self._versions[written] = None if written in self._versions else Version(call.session, number)
 
         accesses = [self._access_of(call) for call in calls if call.outcome == "ok"]
         by_process: dict[int, Session] = {}
         for access in filter(None, accesses):
-            by_process.setdefault(access.call.invoked.process, []).append(access)
+            by_process.setdefault(access.call.session, []).append(access)
         self.sessions = list(by_process.values())
         self.ambiguous_count = accesses.count(None)
 

@@ -107,7 +107,7 @@ def _parse_txn(number: TxnNumber, call: Call) -> Txn:
         raise InvalidHistory(f"operation {request.index} got an answer with other micro-operations than it requested")
 
     end_row = call.last.index if outcome == "ok" else END_OF_TIME
-    return Txn(number, call, outcome, micro_ops, begin_row=request.index, end_row=end_row, process=request.process)
+    return Txn(number, call, outcome, micro_ops, begin_row=request.index, end_row=end_row, process=call.session)
 
 
 def _parse_micro_op(raw_op: object, row_index: int) -> MicroOp:

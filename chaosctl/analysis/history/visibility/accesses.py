@@ -181,7 +181,7 @@ def missed_by_final_reads(reads: list[Read]) -> set[Write]:
     for read in reads:
         if not read.call.invoked.final:
             continue
-        node = read.call.invoked.node
+        node = read.call.node
         returned_values = hashable_set(read.values)
         still_missing = {write for write in missed[node, read.key] if write.value not in returned_values}
         missed[node, read.key] = still_missing.union(read.missed)
@@ -228,7 +228,7 @@ def unread_nodes(recording: Recording) -> set[str]:
     answered_reads: set[_FinalRead] = set()
     for call in calls_of(recording):
         if call.invoked.final:
-            read = _FinalRead(call.invoked.node, call.invoked.f, json_key(call.invoked.value))
+            read = _FinalRead(call.node, call.invoked.f, json_key(call.invoked.value))
             attempted_reads.add(read)
             if call.outcome == "ok":
                 answered_reads.add(read)

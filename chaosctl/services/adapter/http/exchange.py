@@ -7,6 +7,8 @@
 | 2xx without `success`; 4xx but 408; `refused`; no connection    | failed                 |
 | 5xx, 408, another 3xx; no answer, or an incomplete one          | is indeterminate       |
 
+After `refused`, 421, 429 or no connection, the client offers the operation to another node.
+
 `success` and `refused` are keys of the request in the experiment file; see `RequestTemplate`.
 
 A failed operation certainly changed nothing, and raises Refused. An *indeterminate* one may have changed something, and
@@ -30,7 +32,7 @@ BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 4
 REDIRECT_STATUSES = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 """The redirects that keep method and body."""
 
-TRY_AGAIN_STATUSES = frozenset({*REDIRECT_STATUSES, HTTPStatus.TOO_MANY_REQUESTS})
+TRY_AGAIN_STATUSES = frozenset({*REDIRECT_STATUSES, HTTPStatus.MISDIRECTED_REQUEST, HTTPStatus.TOO_MANY_REQUESTS})
 """Statuses that tell the client to ask elsewhere or later."""
 
 
@@ -40,9 +42,8 @@ class RequestMismatch(Refused):
     `status` is set if that is what shows it. `hint` is a sentence that says how to correct the request, if we know.
     """
 
-    def __init__(self, why: str, *, status: int | None = None, hint: str = "") -> None:
-        super().__init__(why + hint, ErrorCode.NOT_SUPPORTED)
-        self.status = status
+    def __init__(self, why: str, *, status: int = 0, hint: str = "") -> None:
+        super().__init__(why + hint, ErrorCode.NOT_SUPPORTED, status=status)
         self.hint = hint
 
 
@@ -99,9 +100,9 @@ class Exchange(msgspec.Struct, frozen=True):
         if status in BAD_REQUEST_STATUSES and status not in refusals:
             raise RequestMismatch(self.summary, status=status)
         if 400 <= status < 500 and status != HTTPStatus.REQUEST_TIMEOUT:
-            raise Refused(self.summary, ErrorCode.PRECONDITION_FAILED)
+            raise Refused(self.summary, ErrorCode.PRECONDITION_FAILED, status=status)
         if not 200 <= status < 300:
-            raise Indeterminate(self.summary)
+            raise Indeterminate(self.summary, status=status)
 
     def _raise_for_body(self, refusal_code: ErrorCode | None) -> None:
         """Raise Refused or Indeterminate unless the body matches `success` and `same`.

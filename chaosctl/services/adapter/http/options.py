@@ -27,7 +27,7 @@ class RequestTemplate(msgspec.Struct, frozen=True):
     missing: int | str | None = None
     """The status for a key that does not exist, or "absent" if the body then has nothing at `answer`."""
     refused: list[int] = []
-    """Further statuses which mean that nothing was changed."""
+    """Statuses which mean that the node cannot serve now, and has changed nothing."""
     success: object = None
     """What the body of a successful response is, or a table of JSON paths with the values that it has there."""
     same: list[str] = []

@@ -1,0 +1,70 @@
+"""Tells which nodes could not serve, which availability does not show if clients were served elsewhere.
+
+    Refusals by node: n2 45 of 45 operations, n3 2 of 50. Clients moved 46 operations to another node.
+
+A node *refuses* an operation here if it answers that it cannot serve now and has changed nothing. A correct "no", such
+as that to a cas from a wrong value, does not count.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import CANNOT_SERVE, NOT_SENT
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.support.text import printable
+
+NOTABLE_SHARE = 0.1
+"""From this share of the operations on, refusals or a status belong on the first screen. An election causes fewer."""
+
+MIN_NOTABLE_COUNT = 5
+
+
+def refusals_note(recording: Recording, *, only_notable: bool = False) -> str:
+    """Return how many operations each node refused, or "" if none did.
+
+    With `only_notable`, some node must have refused many that another one served. Availability shows the rest.
+    """
+    calls = _sent_calls(recording)
+    offered = Counter(node for call in calls for node in call.nodes)
+    refused = Counter(node for call in calls for node in call.last.refused_by)
+    refused.update(call.node for call in calls if call.error == CANNOT_SERVE)
+    hidden = Counter(node for call in calls if call.is_in_time for node in call.last.refused_by)
+    if not refused or (only_notable and not any(_is_notable(hidden[node], offered[node]) for node in hidden)):
+        return ""
+    first, *others = (f"{node} {count} of {offered[node]}" for node, count in refused.most_common())
+    note = f"Refusals by node: {', '.join([f'{first} operations', *others])}."
+    if moved_count := sum(bool(call.last.refused_by) for call in calls):
+        note += f" Clients moved {count_text(moved_count, 'operation')} to another node."
+    return printable(note)
+
+
+def undeclared_status_hints(recording: Recording) -> Iterator[str]:
+    """Name the key `refused` if many operations ended in an HTTP status, such as the 503 of a standby.
+
+    Only the user knows whether that status means that nothing was changed. If we assumed so, a write that took effect
+    after all would count against the service.
+    """
+    if recording.info.client_kind != "failover":
+        return
+    calls = _sent_calls(recording)
+    sent = Counter(call.invoked.f for call in calls)
+    failed = Counter((call.last.status, call.invoked.f) for call in calls if call.last.status and not call.is_answered)
+    notable = [(status, f, count) for (status, f), count in failed.most_common() if _is_notable(count, sent[f])]
+    for status, f, count in notable[:1]:
+        names = ", ".join(sorted({f, *(call.invoked.f for call in calls if call.last.status == status)}))
+        yield printable(
+            f"{count} of {sent[f]} {f} operations ended in status {status}. Where that means that the node cannot serve"
+            f" and has changed nothing, add refused = [{status}] to the request ({names})."
+            " Clients then ask another node."
+        )
+
+
+def _sent_calls(recording: Recording) -> list[Call]:
+    return [call for call in demand_of(recording).calls if call.error != NOT_SENT]
+
+
+def _is_notable(count: int, total: int) -> bool:
+    return count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * total)

@@ -1,0 +1,103 @@
+"""Clients and the runner find the node that serves, without hiding a node that should. The system is keeper.py."""
+
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.calls import calls_of, workload_calls
+from chaosctl.search.shrink.single_messages import script_of
+from chaosctl.support.units import NS_PER_S
+
+KEEPER = f"""
+name = "keeper"
+seed = 1
+duration = "2s"
+system = {{ pattern = "{Path(__file__).with_name("keeper.py").as_posix()}", nodes = 3 }}
+workload = {{ rate = 60, timeout = "400ms" }}
+"""
+
+SHORT_PAUSE = 'faults=[{ kind = "pause", target = "n2", at = "1s", duration = "50ms" }]'
+
+
+@pytest.mark.parametrize(("overrides", "expected"), [([], 1), (["workload.pinned=true"], 1 / 3)])
+def test_only_pinned_clients_miss_the_one_node_that_serves(simulate, overrides, expected):
+    run = simulate(KEEPER, overrides=overrides)
+    assert run.verdict == "pass", run.why
+    assert run.metric("availability") == pytest.approx(expected, abs=0.01)
+
+
+def test_each_operation_starts_at_home_and_asks_no_node_twice(simulate):
+    recording = simulate(KEEPER, overrides=["system.options.writes_until=1"]).finished.recording
+    writes_sent = Counter(
+        (row.dest, bytes(row.body).partition(b',"msg_id"')[0]) for row in recording.messages() if row.type == "write"
+    )
+    calls = workload_calls(recording)
+
+    assert {call.invoked.node == call.home for call in calls} == {True}
+    assert {len(call.nodes) for call in calls if not call.is_answered} == {3}
+    assert set(writes_sent.values()) == {1}
+
+
+def test_a_correct_no_does_not_move(simulate):
+    recording = simulate(KEEPER, overrides=["workload.options.cas=0.5", "workload.burst=6"]).finished.recording
+    refused = [call for call in calls_of(recording, "cas") if call.error == "precondition-failed"]
+    assert {call.node for call in refused} == {"n1"}
+    assert all(call.is_answered for call in workload_calls(recording))
+
+
+def test_followers_are_still_tested(simulate):
+    run = simulate(KEEPER, overrides=["system.options.followers_read_until=2"])
+    assert run.finished.verdict.checks["linearizable"].result == "fail"
+
+
+def test_a_moved_write_obliges_no_later_read_at_home(simulate):
+    overrides = ["system.options.followers_read_until=2", 'expect.checks=["read-your-writes"]']
+    assert simulate(KEEPER, overrides=overrides).finished.verdict.checks["read-your-writes"].result == "pass"
+
+
+def test_an_operation_does_not_cross_a_partition(simulate):
+    partition = 'faults=[{ kind = "partition", groups = [["n1", "n2"], ["n3"]], at = "500ms", duration = "1s" }]'
+    run = simulate(KEEPER, overrides=[partition])
+    assert run.metric("availability", phase="faults", side="majority") == 1
+    assert run.metric("availability", phase="faults", side="minority") == 0
+
+
+def test_clients_of_followers_return_to_a_leader_that_was_silent(simulate):
+    pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s" }]'
+    run = simulate(KEEPER, overrides=[pause, "duration=3s"])
+    assert all(call.is_answered for call in workload_calls(run.finished.recording) if call.due_ns > 1.6 * NS_PER_S)
+
+
+def test_the_script_of_a_run_sends_a_moved_operation_where_it_was_served(simulate):
+    finished = simulate(KEEPER).finished
+    steps = script_of(finished.plan, finished.recording, 2)
+    assert Counter(step.node for step in steps) == {"n1": pytest.approx(120, abs=1)}
+
+
+def test_the_report_counts_refusals_by_node(program, tmp_path):
+    """Of 132 operations, 44 begin at each node. Those of n2 go on to n3, and then all go to n1."""
+    (tmp_path / "keeper.toml").write_text(KEEPER)
+    note = "Refusals by node: n3 88 of 88 operations, n2 44 of 44. Clients moved 88 operations to another node."
+    for command in (["run", "--simulate", "keeper.toml"], ["report", "keeper"]):
+        assert note in " ".join(program.run(*command).stdout.split())
+
+
+def test_final_reads_find_a_leader_that_has_moved_since_the_last_request(simulate):
+    run = simulate(KEEPER, overrides=["system.options.hand_over_at=2.5"])
+    assert run.verdict == "pass", run.why
+    assert {call.node for call in calls_of(run.finished.recording) if call.invoked.final and call.is_answered} == {"n3"}
+
+
+def test_a_probe_writes_even_if_the_load_has_stopped_drawing_writes(simulate):
+    only_reads_and_cas = "workload.options={ keys = 1, reads = 0.5, cas = 0.5 }"
+    run = simulate(KEEPER, overrides=[only_reads_and_cas, SHORT_PAUSE, "system.options.writes_until=1"])
+    assert run.finished.verdict.checks["progress"].result == "fail"
+    assert "did not serve write" in run.why
+
+
+def test_a_probe_reads_the_key_after_a_refused_cas(simulate):
+    """The load has only cas, and the value changes unseen: during the load, and again after the final read."""
+    overrides = ["system.nodes=1", "system.options.changes_from=1", "workload.options={ keys = 1, reads = 0, cas = 1 }"]
+    run = simulate(KEEPER, overrides=overrides)
+    assert run.finished.verdict.checks["progress"].result == "pass", run.why
