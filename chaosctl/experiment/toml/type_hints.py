@@ -124,8 +124,9 @@ def _describe_member(member: Any) -> str:
         choices = [short_toml_text(choice) for choice in get_args(member)]
         return choices[0] if len(choices) == 1 else f"one of {', '.join(choices)}"
     if origin in {list, tuple}:
-        item_types = union_members(get_args(member)[0])
-        if not all(item in _PLURAL for item in item_types):
+        # A table by node may stand for an item, but naming it here would hide what an item is.
+        item_types = [item for item in union_members(get_args(member)[0]) if get_origin(item) is not dict]
+        if not item_types or not all(item in _PLURAL for item in item_types):
             return "a list"
         return f"a list of {' or '.join(_PLURAL[item] for item in item_types)}"
     return _SINGULAR.get(origin or member, "a table")

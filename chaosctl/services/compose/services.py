@@ -19,7 +19,7 @@ from pathlib import Path
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
-from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
+from chaosctl.experiment.values import TomlTable, children, duration_text, parse_duration, toml_text
 from chaosctl.services.compose.compose_file import is_compose_file
 from chaosctl.services.compose.entry import Choice, entry_choices, http_addresses, programs_among, ranked_programs
 from chaosctl.services.compose.image import image_of
@@ -275,7 +275,8 @@ def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_tim
     tables[own_name] = {
         "once": True,
         "container": {"service": container["service"], "needs": needs, "command": list(command)},
-        "environment": table.get("environment", {}),
+        # The command runs on no node, so it lacks the variables that differ by node.
+        "environment": {key: value for key, value in children(table.get("environment")) if isinstance(value, str)},
         "start_timeout": start_timeout,
     }
 

@@ -22,11 +22,12 @@ def resolve_programs(experiment: S, toml_file: Path) -> S:
     Raises BadInput if a program, or an environment variable that it is given, is missing.
     """
     experiment = resolve_faults(experiment, toml_file, SCENARIO_VARIABLES if experiment.has_scenario else ())
+    system = experiment.system
     services = {
-        name: _resolve_service(service, toml_file, path_text(experiment.system.path_of(name)))
-        for name, service in experiment.system.services.items()
+        name: _resolve_service(service, system.replicas().get(name, [name]), toml_file, path_text(system.path_of(name)))
+        for name, service in system.services.items()
     }
-    return experiment.model_copy(update={"system": experiment.system.model_copy(update={"services": services})})
+    return experiment.model_copy(update={"system": system.model_copy(update={"services": services})})
 
 
 def resolve_scenario(experiment: ApplicationExperiment, toml_file: Path) -> ApplicationExperiment:
@@ -40,7 +41,7 @@ def resolve_scenario(experiment: ApplicationExperiment, toml_file: Path) -> Appl
     )
 
 
-def _resolve_service(service: ServiceTable, toml_file: Path, key: str) -> ServiceTable:
+def _resolve_service(service: ServiceTable, nodes: list[str], toml_file: Path, key: str) -> ServiceTable:
     changes: dict[str, object] = {}
     if service.ca_file:
         ca_file = str((toml_file.parent / service.ca_file).absolute())
@@ -50,16 +51,19 @@ def _resolve_service(service: ServiceTable, toml_file: Path, key: str) -> Servic
     for template in service.files.values():
         if not os.path.isfile(template):
             raise BadInput(f"{toml_file}: {key}.files: no such file: {template}.")
-    changes |= _resolve_start(service, toml_file, key)
+    changes |= _resolve_start(service, nodes, toml_file, key)
     return service.model_copy(update=changes)
 
 
-def _resolve_start(service: ServiceTable, toml_file: Path, key: str) -> dict[str, object]:
+def _resolve_start(service: ServiceTable, nodes: list[str], toml_file: Path, key: str) -> dict[str, object]:
     """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
     if not service.start:
         return {}
-    if service.folder == "{data}":  # The node's data folder does not exist before the run.
-        return {"start": resolve_installed_command(service.start, toml_file, f"{key}.start")}
-
-    start, folder = resolve_in_folder(service.start, service.folder, toml_file, key, "start")
-    return {"start": start, "folder": folder}
+    commands, folder = {}, service.folder
+    for node in nodes:
+        if service.folder == "{data}":  # The node's data folder does not exist before the run.
+            commands[node] = resolve_installed_command(service.start_of(node), toml_file, f"{key}.start")
+        else:
+            commands[node], folder = resolve_in_folder(service.start_of(node), service.folder, toml_file, key, "start")
+    first = commands[nodes[0]]
+    return {"start": first if all(command == first for command in commands.values()) else commands, "folder": folder}

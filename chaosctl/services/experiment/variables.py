@@ -88,4 +88,5 @@ def _is_plain_key(table: TomlTable, path: KeyPath, key: str | int) -> bool:
 def _names_program(path: KeyPath, index: str | int, word: object) -> bool:
     """Return whether a word is the program of a command, or its script. chaosctl looks for these files."""
     is_script = index == 1 and PurePath(str(word)).suffix in SCRIPT_SUFFIXES
-    return path[-1] in COMMAND_KEYS and (index == 0 or is_script)
+    is_command = path[-1] in COMMAND_KEYS or path[-2:-1] == ("start",)  # The second is that of one node.
+    return is_command and (index == 0 or is_script)
