@@ -11,8 +11,9 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,6 +24,11 @@ from chaosctl.support.libc import call_libc, libc
 
 PR_SET_CHILD_SUBREAPER = 36
 """An option of prctl(2)."""
+
+WAIT_NO_THREAD = 0x20000000
+"""`__WNOTHREAD` of waitpid(2): only the children of the calling thread count."""
+
+REAP_POLL_S = 0.05
 
 BUSY_STATES = ("R", "D", "U")
 """The states of a thread that runs or wants to run, and of one that waits for a disk on Linux and macOS. See ps(1)."""
@@ -68,11 +74,28 @@ def signal_when_orphaned(signal_number: int) -> None:
 
 
 def adopt_orphans() -> None:
-    """Keep the daemons that our children start among our `descendants`."""
+    """Keep the daemons that our children start among our `descendants`. The caller must reap them."""
     os.environ.update(ancestor_variables(os.getpid()))
     if sys.platform == "linux":
         with suppress(OSError):  # QEMU refuses, when it runs an image for another processor.
             call_libc("prctl", PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def run_as_init(work: Callable[[], object]) -> None:
+    """Call `work` in another thread. Until that ends, adopt orphans, and reap those that end, as init does.
+
+    Otherwise a daemon would stay a zombie, and a program that has stopped it would wait for ever for it to go.
+    Linux gives orphans to the main thread, so that thread must be the caller. It starts no process, and waits only for
+    its own children, so it never takes an exit status that `work` is waiting for.
+    """
+    adopt_orphans()
+    worker = threading.Thread(target=work, daemon=True)
+    worker.start()
+    while worker.is_alive():
+        with suppress(ChildProcessError):  # There is no orphan.
+            while sys.platform == "linux" and os.waitpid(-1, os.WNOHANG | WAIT_NO_THREAD)[0]:
+                pass
+        worker.join(REAP_POLL_S)
 
 
 def ancestor_variables(ancestor: int) -> dict[str, str]:

@@ -48,6 +48,7 @@ from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
 from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
+from chaosctl.support.process_tree import run_as_init
 
 POLL_S = 0.02
 MAX_POLL_S = 0.2
@@ -69,10 +70,15 @@ def adapter_command() -> tuple[str, ...]:
 
 
 def main() -> None:
-    """Start the service, and serve the runner until either of them exits."""
+    """Enter the node's network, and be the init process of its programs, so that faults find their daemons too."""
     instructions = msgspec.json.decode(Path("..", INSTRUCTIONS_FILE).read_bytes(), type=Instructions)
     enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
+    run_as_init(partial(_run_node, instructions))
+    sys.exit(1)  # Only an exception leads here, and its thread has printed it.
 
+
+def _run_node(instructions: Instructions) -> NoReturn:
+    """Start the service, and serve the runner until either of them exits."""
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
     is_first_start = settings.incarnation == 0

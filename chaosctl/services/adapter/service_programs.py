@@ -25,7 +25,7 @@ from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
-from chaosctl.support.process_tree import adopt_orphans, descendants
+from chaosctl.support.process_tree import descendants
 
 Process = subprocess.Popen[bytes]
 
@@ -33,10 +33,9 @@ _exit_lock = threading.Lock()
 
 
 class ServicePrograms:
-    """The running programs of a node. Create it before the `System`, which may start processes too."""
+    """The running programs of a node."""
 
     def __init__(self) -> None:
-        adopt_orphans()  # So that faults find them.
         self._processes: list[Process] = []
         self._is_terminating = False
         self._container: AttachedContainer | None = None

@@ -6,6 +6,7 @@ import pytest
 
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
+from chaosctl.support.errors import RunError
 
 STORE = """
 import json, os, sys
@@ -87,3 +88,22 @@ def test_each_node_gets_its_own_arguments_and_environment(run, tmp_path, start, 
     prologue = "import json, os, sys; open(os.environ['ROLE'], 'w').write(json.dumps(sys.argv[1:]))"
     run(f'{LEADER}\nenvironment.ROLE = {{ n1 = "primary", n2 = "backup" }}', prologue=prologue, nodes=2, start=start)
     assert {role: json.loads((tmp_path / role).read_text()) for role in arguments} == arguments
+
+
+STOP_A_DAEMON = """
+import os, subprocess, time
+daemon = int(subprocess.check_output("sleep 600 >/dev/null 2>&1 & echo $!", shell=True))
+os.kill(daemon, 15)
+while os.path.exists(f"/proc/{daemon}"):
+    time.sleep(0.05)
+"""
+"""Patroni waits in this way for PostgreSQL when it steps down."""
+
+
+def test_a_daemon_that_has_ended_leaves_no_zombie(run):
+    assert run(LEADER, prologue=STOP_A_DAEMON).verdict.verdict == "pass"
+
+
+def test_a_program_keeps_its_exit_status_while_orphans_end(run):
+    with pytest.raises(RunError, match="exit status 7"):
+        run(LEADER, prologue=f"{STOP_A_DAEMON}os._exit(7)")
