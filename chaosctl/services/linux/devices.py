@@ -32,6 +32,7 @@ SIOCSIFADDR = 0x8916
 SIOCSIFNETMASK = 0x891C
 IFF_UP = 0x1
 IFF_NOARP = 0x80
+IFF_MULTICAST = 0x1000
 
 # From packet(7) and socket(7).
 SOL_PACKET = 263
@@ -81,7 +82,7 @@ def create_veth_pair(device: str, peer_device: str, peer_namespace_fd: int) -> N
 
 
 def configure_device(device: str, flags: int, ip_address: str | None = None) -> None:
-    """Set the IP address of a device, if one is given, and its `IFF_` flags."""
+    """Set the IP address of a device, if one is given, and replace the `IFF_` flags that can be changed."""
     import fcntl  # noqa: PLC0415 - simulations load this module, also on Windows.
 
     # Each ioctl takes a struct ifreq: the name in 16 bytes, then a sockaddr_in or the flags.

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.services.linux import devices
-from chaosctl.services.linux.devices import IFF_NOARP, IFF_UP
+from chaosctl.services.linux.devices import IFF_MULTICAST, IFF_NOARP, IFF_UP
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support.capabilities import Capability, root_lacks
 from chaosctl.support.libc import call_libc
@@ -103,7 +103,7 @@ def _create_node_network(ip_address: str, switch_device: str, switch_namespace_f
     namespace_fd = _open_current_namespace()
     devices.create_veth_pair(NODE_DEVICE, switch_device, switch_namespace_fd)
     devices.configure_device("lo", IFF_UP)
-    devices.configure_device(NODE_DEVICE, IFF_UP | IFF_NOARP, ip_address)
+    devices.configure_device(NODE_DEVICE, IFF_UP | IFF_NOARP | IFF_MULTICAST, ip_address)
     control_socket = devices.open_control_socket()
     devices.add_route(control_socket, NODE_DEVICE, GROUP_ADDRESSES)
     for setting, value in NODE_SYSCTLS.items():

@@ -235,6 +235,24 @@ def test_multicast_and_broadcast_arrive_but_cross_no_partition(host):
         assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'b'\n"
 
 
+PRINT_FLAGS = """
+import fcntl, struct
+SIOCGIFFLAGS = 0x8913
+print(struct.unpack_from("H", fcntl.ioctl(socket.socket(), SIOCGIFFLAGS, struct.pack("40s", b"net0")), 16)[0])
+"""
+
+
+@pytest.mark.usefixtures("mark")
+def test_the_device_of_a_node_says_that_it_can_broadcast_and_multicast():
+    up, broadcast, multicast = 0x1, 0x2, 0x1000
+    with (
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        run_in_namespace(network, "n2", PRINT_FLAGS) as program,
+    ):
+        flags = int(program.communicate(timeout=HANG_TIMEOUT_S)[0])
+    assert [flag for flag in (up, broadcast, multicast) if not flags & flag] == []
+
+
 def listens_at_port_80(pid):
     """Return whether a process listens at port 80 of its own network."""
     # In hexadecimal: local port 80, no remote address, state LISTEN.
