@@ -35,6 +35,9 @@ PROPERTY_WORDS = ("data", "name", "number")
 BASE64 = "base64"
 """`{value|base64}` is the value in Base64."""
 
+TEXT = "text"
+"""`{value|text}` is the value as text, also in JSON: "2" where `{value}` is the number 2."""
+
 PORT_ONLY = "port"
 """`{db:5432|port}` is an address without its host."""
 
@@ -74,7 +77,7 @@ def fill_text(template: str, values: PlaceholderValues, escape: Callable[[str], 
         if match["encoding"] == PORT_ONLY:
             _host, _, port = text.rpartition(":")
             return port
-        if match["encoding"]:
+        if match["encoding"] == BASE64:
             text = b64encode(text.encode()).decode()
         return escape(text)
 
@@ -89,9 +92,8 @@ def fill(template: Any, values: PlaceholderValues) -> Any:
         return [fill(item, values) for item in template]
     if not isinstance(template, str):
         return template
-    if stands_alone(template, values):
-        name = template[1:-1]
-        return values[name]
+    if stands_alone(template, values) and template[1:-1] in values:
+        return values[template[1:-1]]
     return fill_text(template, values)
 
 
@@ -101,8 +103,8 @@ def as_literal(text: str) -> str:
 
 
 def stands_alone(template: str, values: PlaceholderValues) -> bool:
-    """Return whether a text is one placeholder without an encoding, and nothing else."""
-    return template.startswith("{") and template.endswith("}") and template[1:-1] in values
+    """Return whether a text is one placeholder and nothing else: "{value}" or "{value|text}", but no other encoding."""
+    return template.startswith("{") and template.endswith("}") and template[1:-1].removesuffix(f"|{TEXT}") in values
 
 
 def as_text(value: object) -> str:

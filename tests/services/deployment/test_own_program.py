@@ -107,3 +107,28 @@ def test_a_daemon_that_has_ended_leaves_no_zombie(run):
 def test_a_program_keeps_its_exit_status_while_orphans_end(run):
     with pytest.raises(RunError, match="exit status 7"):
         run(LEADER, prologue=f"{STOP_A_DAEMON}os._exit(7)")
+
+
+def operations(value="{value|text}", old="{from|text}"):
+    return f"""
+operations.read = {{ get = "/kv/{{key}}" }}
+operations.write = {{ put = "/kv/{{key}}", body = {{ value = "{value}" }} }}
+operations.cas = {{ put = "/kv/{{key}}", body = {{ old = "{old}", value = "{{to|text}}" }} }}
+"""
+
+
+def test_a_store_of_texts_passes(run):
+    finished = run(operations())
+    assert finished.verdict.checks["linearizable"].result == "pass"
+    assert {row.f for row in finished.recording.operations if row.type == "ok"} == {"read", "write", "cas"}
+
+
+@pytest.mark.parametrize(
+    ("keys", "operation", "field", "advice"),
+    [(operations(value="{value}"), "write", "value", "value"), (operations(old="{from}"), "cas", "old", "from")],
+    ids=["write", "cas"],
+)
+def test_a_rejected_number_is_shown_with_the_answer_and_the_remedy(run, keys, operation, field, advice):
+    sent = rf"""operations.{operation}: PUT /kv/\d+ '{{"{field}": \d+.*}}'"""
+    with pytest.raises(RunError, match=rf'{sent}: status 422 .*expected a string.* write "{{{advice}\|text}}"'):
+        run(keys)

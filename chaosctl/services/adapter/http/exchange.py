@@ -18,7 +18,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from chaosctl.experiment.placeholders import PlaceholderValues
+from chaosctl.experiment.placeholders import TEXT, PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
 from chaosctl.services.adapter.http.options import RequestTemplate
@@ -26,6 +26,9 @@ from chaosctl.services.servers.system import Indeterminate, Refused
 
 BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})
 """Statuses that a correct request does not get: the file is wrong, or the service is."""
+
+BAD_BODY_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
+"""How services reject a body that has a value of the wrong type."""
 
 REDIRECT_STATUSES = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 """The redirects that keep method and body."""
@@ -77,6 +80,16 @@ class Exchange(msgspec.Struct, frozen=True):
         """Whether the body means that. It can only with `missing = "absent"`."""
         return self.request.missing == "absent" and self.answer is ABSENT
 
+    @property
+    def text_hint(self) -> str:
+        """A sentence that says how to send numbers as text, if the service may have rejected the body for them."""
+        names = [match["name"] for match in placeholders(self.request.body) if not match["encoding"]]
+        numbers = [name for name in names if type(self.values.get(name)) is int]
+        if self.status not in BAD_BODY_STATUSES or not numbers:
+            return ""
+        texts = " and ".join(f'"{{{name}|{TEXT}}}"' for name in dict.fromkeys(numbers))
+        return f" If the service takes text and no numbers, write {texts} in `body`."
+
     def raise_unless_succeeded(self, refusals: Container[int] | None = None) -> None:
         """Raise Refused or Indeterminate as the table above says.
 
@@ -97,7 +110,8 @@ class Exchange(msgspec.Struct, frozen=True):
         if status in self.request.refused or status in TRY_AGAIN_STATUSES:
             raise Refused(self.summary)
         if status in BAD_REQUEST_STATUSES and status not in refusals:
-            raise RequestMismatch(self.summary, status=status)
+            hint = self.text_hint
+            raise RequestMismatch(f"{self.summary}." if hint else self.summary, status=status, hint=hint)
         if 400 <= status < 500 and status != HTTPStatus.REQUEST_TIMEOUT:
             raise Refused(self.summary, ErrorCode.PRECONDITION_FAILED)
         if not 200 <= status < 300:

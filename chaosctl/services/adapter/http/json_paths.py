@@ -50,9 +50,16 @@ def value_at(document: Any, path: str) -> object:
         # Text that is no valid base64 stays as it is. The checks then report it as a value that nobody wrote.
         with suppress(ValueError):
             document = parse_body(b64decode(document, validate=True))
-    if isinstance(document, str) and _INTEGER.fullmatch(document):
-        return int(document)  # Many services store numbers as text.
-    return document
+    return _as_integer(document)
+
+
+def with_integers(value: object) -> object:
+    """Return a value with integers in place of the texts that hold one, also inside its lists and tables."""
+    if isinstance(value, list):
+        return [with_integers(item) for item in value]
+    if isinstance(value, dict):
+        return {key: with_integers(item) for key, item in value.items()}
+    return _as_integer(value)
 
 
 def ids_or_count_at(document: object, path: str) -> list[object] | None:
@@ -88,6 +95,11 @@ def suggest_path(document: object, wrong_path: str, fits: Callable[[object], boo
     if not best_path:  # The whole document fits.
         return " Remove `answer`."
     return f" Did you mean answer = {json.dumps(best_path)}?"
+
+
+def _as_integer(value: object) -> object:
+    """Many services store numbers as text."""
+    return int(value) if isinstance(value, str) and _INTEGER.fullmatch(value) else value
 
 
 def _all_paths(document: object, path: str = "") -> Iterator[str]:

@@ -20,8 +20,8 @@ import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
-from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path
+from chaosctl.services.adapter.http.exchange import BAD_BODY_STATUSES, Exchange, RequestMismatch
+from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path, with_integers
 from chaosctl.services.adapter.http.messages import RelayedRequest
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.preflight import Expectation, with_advice
@@ -32,7 +32,8 @@ from chaosctl.support.text import as_sentence
 Operation = dict[str, Any]
 """The body of a client's message: its `type`, and arguments such as `key` and `value`.
 
-In the preflight it also has `preflight`: the fields of an `Expectation`, or {} if it returns no value.
+In the preflight it also has `preflight`: the fields of an `Expectation`, or {} if it returns no value. And it
+has `is_valid` if the service has no reason to say "no", as for a cas from the current value.
 """
 
 REFUSALS = {"cas": (400, 404, 422), "transfer": (400, 422), "acquire": (), "release": (400, 403, 404, 410, 422)}
@@ -69,7 +70,7 @@ class Operations(ABC):
         response = session.send(request, values)
 
         def summarize() -> str:
-            return f"{request.method} {request.render_path(values)}: {session.describe(response)}"
+            return f"{session.describe_request(request, values)}: {session.describe(response)}"
 
         exchange = Exchange(request, values, response.status, parse_body(response.body), summarize)
         # In the preflight no token can have expired, so the same status shows a mistake in the file.
@@ -111,7 +112,10 @@ class StandardOperations(Operations):
         name = operation["type"]
         expected = msgspec.convert(operation["preflight"], Expectation) if operation["preflight"] else None
         try:
-            return _value_of(name, self.send(session, operation), expected)
+            exchange = self.send(session, operation)
+            if operation.get("is_valid") and exchange.status in BAD_BODY_STATUSES:
+                exchange.raise_unless_succeeded()
+            return _value_of(name, exchange, expected)
         except RequestMismatch as mismatch:
             error = with_advice(mismatch, name, expected)
             raise Refused(f"{self.options.table}.operations.{name}: {error}", mismatch.code) from mismatch
@@ -129,7 +133,7 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
         exchange.raise_unless_succeeded(REFUSALS.get(operation))
     has_value = operation in VALUE_FIELDS
     is_missing = exchange.has_missing_status or (has_value and exchange.has_missing_body)
-    value = exchange.answer if has_value and not is_missing else None
+    value = with_integers(exchange.answer) if has_value and not is_missing else None
 
     if expected is not None:
         expected.check(value, exchange)

@@ -28,7 +28,7 @@ from chaosctl.support.masking import mask_bytes
 MAX_REDIRECTS = 5
 
 MAX_SHOWN_CHARACTERS = 300
-"""How much of a response an error message quotes."""
+"""How much of a body an error message quotes."""
 
 MIN_SECRET_CHARACTERS = 4
 """A shorter cookie, such as "en" or "1", is no secret. Masking it wherever it occurs would make messages unreadable."""
@@ -127,18 +127,26 @@ class HttpSession:
 
     def describe(self, response: Response) -> str:
         """Return the status and the start of the body, with tokens and cookies masked."""
-        text = mask_bytes(response.body).decode(errors="replace")
+        return f"status {response.status} {self._quote(response.body)}".rstrip()
+
+    def describe_request(self, request: RequestTemplate, values: PlaceholderValues) -> str:
+        """Return the method, the path and the start of the body. Headers are left out, because they hold logins."""
+        body = request.render_body({**values, "token": "***"})  # `_quote` would miss a token that is encoded.
+        return f"{request.method} {request.render_path(values)} {self._quote(body or b'')}".rstrip()
+
+    def secret_exchange(self, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
+        """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
+        answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
+        summary = f"{toml_key}: {self.describe_request(request, self._node_values)}: {answer}"
+        return Exchange(request, self._node_values, response.status, parse_body(response.body), lambda: summary)
+
+    def _quote(self, body: bytes) -> str:
+        """Return the start of a body in quotes and without secrets, or "" if it is empty."""
+        text = mask_bytes(body).decode(errors="replace")
         for secret in (*self._all_tokens, *self._cookies.values):
             if len(secret) >= MIN_SECRET_CHARACTERS:
                 text = text.replace(secret, "***")
-        if not text:
-            return f"status {response.status}"
-        return f"status {response.status} {text[:MAX_SHOWN_CHARACTERS]!r}"
-
-    def secret_exchange(self, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
-        """Return an exchange whose errors do not show the body of the response, which may hold a secret."""
-        summary = f"{toml_key}: {request.method} {request.path}: status {response.status}"
-        return Exchange(request, self._node_values, response.status, parse_body(response.body), lambda: summary)
+        return text and repr(text[:MAX_SHOWN_CHARACTERS])
 
     # Building requests
 

@@ -95,6 +95,34 @@ def test_a_header_goes_with_the_operations_that_have_its_field(service):
     assert (read.headers["Key"], read.headers["Own"]) == (None, None)
 
 
+@pytest.mark.parametrize(
+    ("body", "sent"), [("{value|text}", b'"5"'), ({"new": ["{value|text}", "{key}"]}, b'{"new": ["5", 1]}')]
+)
+def test_a_number_can_be_sent_as_json_text(service, body, sent):
+    service.driver(write={"body": body}).perform(WRITE)
+    assert service.requests[0].body == sent
+
+
+@pytest.mark.parametrize(("body", "value"), [(b'["1", "2"]', [1, 2]), (b'{"a0": "-5"}', {"a0": -5})])
+def test_texts_inside_an_answer_count_as_the_numbers_that_were_sent(service, body, value):
+    service.respond(200, body)
+    assert service.driver(read=WHOLE_BODY).perform(READ) == value
+
+
+def test_a_rejected_login_shows_both_bodies_without_secrets(service, monkeypatch):
+    monkeypatch.setenv("CHAOSCTL_SECRETS", "PASSWORD")
+    monkeypatch.setenv("PASSWORD", 'hunter"22')
+    body = {"password": "${PASSWORD}", "padding": "x" * 10_000}
+    service.respond(422, b'no user with hunter"22')
+
+    with pytest.raises(Refused) as raised:
+        service.driver(login={"method": "PUT", "path": "/session", "body": body}).perform(READ)
+
+    assert str(raised.value).startswith("""login: PUT /session '{"password": "${PASSWORD}", """)
+    assert str(raised.value).endswith("status 422 'no user with ${PASSWORD}'")
+    assert len(str(raised.value)) < 1000
+
+
 def test_a_value_cannot_add_a_header(service):
     driver = service.driver(headers={"Key": "{value}"})
     assert outcome_of(driver, WRITE | {"value": "1\r\nAdmin: yes"}) == "failed"
