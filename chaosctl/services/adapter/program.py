@@ -20,7 +20,7 @@ from typing import ClassVar
 
 import msgspec
 
-from chaosctl.experiment.placeholders import fill_text, write_filled
+from chaosctl.experiment.placeholders import fill, fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter import sqlite_files
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH, Command, fill_command, node_values
@@ -34,6 +34,7 @@ from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, LeaderQuery, SqliteQuery
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 from chaosctl.support.process_tree import descendants, open_files
+from chaosctl.support.text import as_sentence
 
 MAX_SILENT_START_S = 5.0
 """A program without a `ready` URL counts as ready after this time, even if we have seen no socket of it.
@@ -110,7 +111,12 @@ class Program(System):
         for program in programs:  # All files first, because the programs share them.
             self._write_files(program.files)
         for program in programs:
-            sys.stderr.write(program.command.run(self._values))
+            command = program.command
+            try:
+                sys.stderr.write(command.run(self._values))
+            except Refused as error:  # The runner quotes only the start of this line, so the cause comes first.
+                folder = fill(command.folder, self._values)
+                raise Refused(f"{as_sentence(str(error))} Its `folder` was {folder}.") from error
 
     def _write_files(self, templates: dict[str, str]) -> None:
         for name, template in templates.items():

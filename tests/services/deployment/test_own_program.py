@@ -1,12 +1,13 @@
 """A team's program runs as it is written, and as it would on a server. Errors about it say what to correct."""
 
 import json
+import re
 
 import pytest
 
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
-from chaosctl.support.errors import RunError
+from chaosctl.support.errors import BadInput, RunError
 
 STORE = """
 import json, os, sys
@@ -132,3 +133,13 @@ def test_a_rejected_number_is_shown_with_the_answer_and_the_remedy(run, keys, op
     sent = rf"""operations.{operation}: PUT /kv/\d+ '{{"{field}": \d+.*}}'"""
     with pytest.raises(RunError, match=rf'{sent}: status 422 .*expected a string.* write "{{{advice}\|text}}"'):
         run(keys)
+
+
+@pytest.mark.parametrize(
+    ("start", "error"),
+    [('["python3", "-m", "app"]', RunError), ('["python3", "app.py"]', BadInput), ('["./app"]', BadInput)],
+    ids=["exits", "no script", "no program"],
+)
+def test_a_program_that_does_not_start_names_its_folder_and_the_key(run, tmp_path, start, error):
+    with pytest.raises(error, match=re.escape(f"folder {tmp_path}. If it needs another one, set system.service.folder")):
+        run(LEADER, start=start)
