@@ -29,6 +29,7 @@ from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, t
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.verdict.decide import skipped_checks
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
@@ -156,6 +157,8 @@ def untested_notes(recording: Recording) -> Iterator[str]:
     if not recording.info.has_terms:
         advice = 'If the leader tells its term, add answer = "term" to `leader`.'
         yield f"Not checked: election-safety and terms-grow, which need terms. {advice}"
+    for name, why in skipped_checks(recording).items():
+        yield f"Not checked: {name}. {why}"
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)

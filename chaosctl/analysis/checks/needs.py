@@ -9,6 +9,7 @@ unknown, with the advice to run longer if that may help, and otherwise to remove
 from typing import Protocol
 
 from chaosctl.analysis.history.events import was_emitted
+from chaosctl.analysis.history.named_leaders import named_leaders
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_answers_clause
 from chaosctl.analysis.verdict.result import CheckResult, untested
@@ -96,6 +97,18 @@ class Terms:
         if recording.info.has_terms:
             return None
         return not_applicable(recording, "The `leader` request has no `answer` that gives the term.")
+
+
+class NamedLeaders:
+    """Followers tell who leads: in an event, or in their answer to the `leader` request."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if not recording.info.has_leader_request:
+            return Reported("leader_seen").unmet_in(recording)
+        if named_leaders(recording):
+            return None
+        why = "No follower named the leader in a field that `leader` compares with a node's name, address or ID."
+        return not_applicable(recording, why)
 
 
 class CompleteRun:

@@ -22,11 +22,12 @@ from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.events import EventName, event_rows, node_events
+from chaosctl.analysis.history.named_leaders import named_leaders
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.history.spans import merge_spans
-from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.support.units import END_OF_TIME
 
@@ -220,7 +221,8 @@ def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderC
         claim_types[info.leader_event] = LeaderClaim
     if with_followers:
         claim_types["leader_seen"] = LeaderSeen
-    names = [EventName(name) for name in (*claim_types, info.stepped_down_event) if name]
+    named = named_leaders(recording) if with_followers else {}
+    names = [EventName(name) for name in (*claim_types, info.stepped_down_event, named and LEADER_ANSWER) if name]
     names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
 
     changes = [LeaderChange(time_ns=-END_OF_TIME, claims={})]
@@ -228,12 +230,13 @@ def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderC
     ended_processes: set[tuple[str, int]] = set()  # As (node, number of restarts).
     for row in event_rows(recording, names):
         claims = changes[-1].claims
-        if row.role != RUNNER and row.event in claim_types:
+        is_claim = row.role != RUNNER and row.event in claim_types
+        if claim := claim_types[row.event].from_row(row) if is_claim else named.get(row.id):
             if (row.node, row.incarnation) not in ended_processes:
-                changes.append(LeaderChange(row.time, claims | {row.node: claim_types[row.event].from_row(row)}))
+                changes.append(LeaderChange(row.time, claims | {row.node: claim}))
             continue
 
-        # The node has stepped down, or the runner reports the end of its process.
+        # The node has stepped down or names no leader, or the runner reports the end of its process.
         if row.role == RUNNER:
             ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
         if row.node in claims:

@@ -103,6 +103,16 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
     return with_time_advice(result, result.more_time_s)
 
 
+def skipped_checks(recording: Recording) -> dict[str, str]:
+    """Return the optional checks whose needs the recording does not meet, each with the reason."""
+    return {
+        name: unknown.why.removesuffix(f" {REMOVE_CHECK_ADVICE}")
+        for name in recording.info.optional_checks
+        for need in load_check(name).needs
+        if (unknown := need.unmet_in(recording))
+    }
+
+
 # Running the checks.
 
 
@@ -112,7 +122,8 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
     If the run was too short for several checks, they all advise the longest time that any of them needs. The user then
     has to change the experiment only once.
     """
-    names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
+    skipped = skipped_checks(recording)
+    names = dict.fromkeys([*(name for name in (*check_names, *expect.checks) if name not in skipped), *expect.violates])
     checks = {}
     with garbage_collector.paused():
         for number, name in enumerate(names, 1):

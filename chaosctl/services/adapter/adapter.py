@@ -31,7 +31,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
+from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import read_settings
 from chaosctl.node.messages import NO_CONNECTION, RUNNER, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
@@ -208,7 +208,7 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
 
 
 def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
-    """Report when this node begins or ceases to lead, and when it stops or resumes answering.
+    """Report when this node begins or ceases to lead, stops or resumes answering, or may name another leader.
 
     A *term* is the number of a period of leadership, as in Raft. The node is asked every `LEADER_POLL_S`:
 
@@ -219,6 +219,7 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
     """
     became_leader, stepped_down = LEADER_EVENTS
     last_term = None  # None while it does not lead.
+    last_answer: dict[str, str] = {}
     was_silent = False
     last_asked_ns = time.monotonic_ns()
     while True:
@@ -243,8 +244,11 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
                 output.report(became_leader, term=term, within_ns=within_ns)
         if is_silent != was_silent:
             output.report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, within_ns=time.monotonic_ns() - asked_ns)
+        answer = {} if is_silent else driver.leader_answer()
+        if answer != last_answer:
+            output.report(LEADER_ANSWER, values=answer)
 
-        last_term, was_silent, last_asked_ns = term, is_silent, asked_ns
+        last_term, last_answer, was_silent, last_asked_ns = term, answer, is_silent, asked_ns
         time.sleep(LEADER_POLL_S)
 
 
@@ -271,7 +275,7 @@ class _Output:
         """Reply to a message. Raises TypeError if `body` is not JSON."""
         self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]}, service_ns)
 
-    def report(self, event: str, **fields: int) -> None:
+    def report(self, event: str, **fields: object) -> None:
         """Report an event of this node, as the nodes of built-in patterns do.
 
         The ID, such as "n1/2/5", has the node, its incarnation and a serial number. The serial numbers begin anew after

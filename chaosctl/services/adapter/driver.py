@@ -44,6 +44,9 @@ The client library of a database may raise them too when a fault breaks its conn
 CONDITIONAL_OPERATIONS = ("cas", "acquire", "transfer")
 """A healthy server refuses these when their condition does not hold."""
 
+MAX_NAME_CHARS = 200
+"""How much is recorded of a value that may name the leader. It can be a whole error page."""
+
 Client = Any
 """Whatever `System.connect` returns."""
 
@@ -145,6 +148,11 @@ class SystemDriver:
         if isinstance(term, bool) or not isinstance(term, int | None):
             self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
         return term
+
+    def leader_answer(self) -> dict[str, str]:
+        """Return what may name the leader in a program's last answer to `term_led`. A server tells only its term."""
+        values: dict[str, str] = getattr(self.system, "leader_answer", {})
+        return {mask(key): mask(value)[:MAX_NAME_CHARS] for key, value in values.items()}
 
     # Clients
 

@@ -86,6 +86,7 @@ class Program(System):
         self._session = HttpSession(options, self._values, timeout)
         self._operations = self.operations_class(options)
         self._due_before_setup = options.once_before_setup  # Empty once they have run, since `setup` may be repeated.
+        self.leader_answer: dict[str, str] = {}  # What `term_led` has last compared.
         self._first_asked_s: float | None = None  # When `is_ready` was first called: the program had just started.
 
     # Starting the node
@@ -194,6 +195,7 @@ class Program(System):
         values = session.logged_in_values()
         response = session.send(request, values, max_redirects=0)  # A follower may redirect to the leader.
         document = parse_body(response.body)
+        self.leader_answer = request.compared_values(document, values)  # Even a status 503 may name the leader.
         if not response.is_2xx or not request.is_success(document, values):
             return None
         if not request.answer:

@@ -7,6 +7,7 @@ import pytest
 
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
+from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.connections import transport_of
@@ -35,6 +36,24 @@ host, port = sys.argv[1].split(":")
 http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 """
 """A correct election in which each successor waits for 2 s."""
+
+NAMES_N1 = """
+import http.server, json, os, sys
+address, name, data, rule = sys.argv[1:]
+has_restarted = os.path.exists(data + "/started")
+open(data + "/started", "w").close()
+knows = name == "n1" or {"always": True, "forgets": not has_restarted, "never": False}[rule]
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200 if name == "n1" or self.path == "/health" else 503)
+        self.end_headers()
+        self.wfile.write(json.dumps({"me": name, "cluster": {"head": "n1" if knows else None}}).encode())
+
+host, port = address.split(":")
+http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+"""
+"""n1 leads for ever. Its followers answer 503, and name it by a rule."""
 
 
 def plan(*overrides, name="election"):
@@ -70,6 +89,11 @@ def test_the_default_plan_fails_the_leader_until_the_takeover(override):
     assert kinds == {"partition", "pause", "crash"}
 
 
+def test_leader_agreed_is_optional_unless_the_file_lists_it():
+    assert plan().experiment.generated.optional_checks == ["leader-agreed"]
+    assert plan('expect.checks=["leader-agreed"]').experiment.generated.optional_checks == []
+
+
 def test_a_library_with_a_single_address_gets_packets():
     start = 'system.service.start=["python3", "elect.py", "{listen:8080}", "{self:7000}", "{peers:7000}"]'
     assert transport_of(load_file(EXAMPLE / "election.toml", catalogue(), [start])) == "packets"
@@ -91,6 +115,34 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     takeover = result.metrics.find("takeover-time")
     assert takeover.value >= 2
     assert takeover.extra["precision_s"] >= 0.1
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("rule", "comparison", "outcome"),
+    [
+        ("always", 'success = { cluster = { head = "{name}" } }', "all running members named n1"),
+        ("forgets", 'same = ["me", "cluster.head"]', "n2: n1, n3: none"),
+        ("never", 'success = { "cluster.head" = "{name}" }', "Not checked: leader-agreed"),
+    ],
+)
+def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, comparison, outcome):
+    (tmp_path / "node.py").write_text(NAMES_N1)
+    (tmp_path / "named.toml").write_text(f"""
+        duration = "500ms"
+        grace = "0s"
+        recovery_timeout = "{3 if rule == "forgets" else 60}s"
+        stepwise = true
+        faults = [{{ kind = "crash", target = "n3", at = "200ms", restart_after = "100ms" }}]
+        system.service.start = ["python3", "node.py", "{{listen:8080}}", "{{name}}", "{{data}}", "{rule}"]
+        system.service.ready = "http://{{listen:8080}}/health"
+        system.service.leader = {{ get = "/status", {comparison} }}
+    """)
+    result = run_one(load_plan(tmp_path / "named.toml", seed=1, overrides=[], simulate=False), tmp_path, simulate=False)
+    check = result.verdict.checks.get("leader-agreed")
+    assert outcome in (check.why if check else " ".join(untested_notes(result.recording)))
+    assert (result.verdict.verdict == "pass") == (rule != "forgets")
 
 
 @pytest.mark.processes

@@ -24,12 +24,13 @@ from itertools import pairwise, zip_longest
 
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
-from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported, Terms
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, NamedLeaders, Reported, Terms
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.consensus import (
     BecameCandidate,
     BecameLeader,
     Granted,
+    LeaderAnswer,
     LeaderClaim,
     LeaderSeen,
     LeaseRenewed,
@@ -182,16 +183,21 @@ class LeaderInTheEnd:
 
 
 class LeaderAgreed:
-    """After the grace period, all running members name the same leader, and that leader is running."""
+    """After the grace period, all running members name the same leader, and that leader is running.
+
+    A service gets this check if its followers name the leader in their answer to the `leader` request.
+    """
 
     rank = Rank.PROGRESS
     timing = Timing.END_OF_RUN
-    needs = (Reported("leader_seen"), CompleteRun())
+    needs = (NamedLeaders(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
         # The members are all nodes with a role that names leaders, including nodes that have never named one.
         members = {node for event in events_of(recording, LeaderSeen) for node in recording.info.hosts_of(event.role)}
+        last_answers = {each.node: each for each in events_of(recording, LeaderAnswer) if each.time <= info.end_ns}
+        members |= last_answers.keys()
         window_start_ns = info.end_ns - final_window_ns(recording)
         # A view says whom each member names as leader. It lasts until the following view.
         views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
@@ -216,6 +222,8 @@ class LeaderAgreed:
             event_evidence(claim, f"named {final_view.leader_of(node)} as leader")
             for node, claim in final_view.claims.items()
         ]
+        uninformed = sorted(last_answers.keys() - final_view.claims.keys() - nodes_down_at(recording, info.end_ns))
+        evidence += [event_evidence(last_answers[node], "named no leader") for node in uninformed]
         return overdue(why, *evidence, since_ns=agreed_until_ns, waits_for=info.nodes)
 
 

@@ -206,6 +206,13 @@ class LeaderSeen(TermEvent):
     leader: str
 
 
+class LeaderAnswer(RecordedEvent):
+    """A polled program changed its answer to the `leader` request."""
+
+    values: dict[str, str]
+    """What the request compares, by JSON path or placeholder: {"leader": "n1", "{name}": "n3"}."""
+
+
 class LeaderClaim(TermEvent):
     """A node said that it leads. Each system has its own name for this event: see `RunInfo.leader_event`."""
 

@@ -5,12 +5,22 @@ placeholders such as `{listen:8080}` or `{key}`.
 """
 
 import json
+from collections.abc import Iterator
 from functools import partial
 from urllib.parse import quote
 
 import msgspec
 
-from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill, fill_text, stands_alone
+from chaosctl.experiment.placeholders import (
+    ADDRESS_WORDS,
+    PROPERTY_WORDS,
+    PlaceholderValues,
+    as_text,
+    fill,
+    fill_text,
+    placeholders,
+    stands_alone,
+)
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
 from chaosctl.services.servers.system import SystemOptions
 
@@ -53,6 +63,17 @@ class RequestTemplate(msgspec.Struct, frozen=True):
                 return False
         return self.success is None or _matches_success(document, fill(self.success, values))
 
+    def compared_values(self, document: object, values: PlaceholderValues) -> dict[str, str]:
+        """Return the values that `is_success` compares, if they may name a node. Those that are null are left out.
+
+        On n3, `success = { role = "leader", leader = "{name}" }` may give {"leader": "n1", "{name}": "n3"}.
+        """
+        compared = {path: value_at(document, path) for path in self.same}
+        for path, template in _leaves(self.success):
+            if any(match["word"] in (*ADDRESS_WORDS, *PROPERTY_WORDS) for match in placeholders(template)):
+                compared |= {path: value_at(document, path), as_text(template): fill(template, values)}
+        return {key: as_text(value) for key, value in compared.items() if value not in (ABSENT, None)}
+
 
 class HttpOptions(SystemOptions, frozen=True):
     """The keys of `ServiceTable` for one node, and what the runner adds."""
@@ -92,6 +113,15 @@ class HttpOptions(SystemOptions, frozen=True):
     A service that the user runs may still have the keys of an earlier run. With the prefix 42, the key 7 becomes
     42000007, and the key "cart" becomes "cart-42".
     """
+
+
+def _leaves(expected: object, path: str = "") -> Iterator[tuple[str, object]]:
+    """Yield each value in `success` with its whole path."""
+    if isinstance(expected, dict):
+        for step, value in expected.items():
+            yield from _leaves(value, f"{path}.{step}" if path else step)
+    else:
+        yield path, expected
 
 
 def _matches_success(actual: object, expected: object) -> bool:
