@@ -22,6 +22,8 @@ violation, because more time could still bring a leader. `verdict.liveness` then
 from collections import defaultdict
 from itertools import pairwise, zip_longest
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, NamedLeaders, Reported, Terms
@@ -43,18 +45,25 @@ from chaosctl.analysis.history.leadership import (
     known_until_ns,
     leader_changes,
     leader_sets_between,
+    overlaps_of,
+    polling_precision_ns,
     terms_of,
     view_changes,
 )
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
+from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, violated
 from chaosctl.node.messages import RUNNER
 
 
 class ElectionSafety:
-    """At most one node leads in each term."""
+    """At most one node leads in each term.
+
+    A service may tell its new role a moment before its new term, as Patroni does with its timeline. So the result is
+    unknown if two of its nodes led in one term, but one after the other, and the second went on to a higher term.
+    """
 
     timing = Timing.NO_ORDER
     needs = (Reported("became_leader"), Terms())
@@ -63,12 +72,15 @@ class ElectionSafety:
         # A node names a term's leader when it wins the election itself, and when it begins to follow another node.
         claims: list[BecameLeader | LeaderSeen] = events_of(recording, BecameLeader, LeaderSeen)
         by_term: dict[int, BecameLeader | LeaderSeen] = {}
+        suspected = None
         for claim in claims:
             first = by_term.setdefault(claim.term, claim)
             if first.leader != claim.leader:
-                why = f"{first.leader} and {claim.leader} both became leader of term {claim.term}."
-                return violated(why, _claim_evidence(first), _claim_evidence(claim))
-        return passed("No term had two leaders.", terms=len(by_term))
+                result = _second_leader(recording, first, claim)
+                if not result.is_suspected:
+                    return result
+                suspected = suspected or result
+        return suspected or passed("No term had two leaders.", terms=len(by_term))
 
 
 class OneVoteATerm:
@@ -225,6 +237,25 @@ class LeaderAgreed:
         uninformed = sorted(last_answers.keys() - final_view.claims.keys() - nodes_down_at(recording, info.end_ns))
         evidence += [event_evidence(last_answers[node], "named no leader") for node in uninformed]
         return overdue(why, *evidence, since_ns=agreed_until_ns, waits_for=info.nodes)
+
+
+def _second_leader(
+    recording: Recording, first: BecameLeader | LeaderSeen, second: BecameLeader | LeaderSeen
+) -> CheckResult:
+    """Return the finding that a term has two leaders, and say if a term that lags behind the role can explain it."""
+    why = f"{first.leader} and {second.leader} both became leader of term {second.term}."
+    finding = violated(why, _claim_evidence(first), _claim_evidence(second))
+    terms = [term for term in terms_of(recording) if term.node == second.node and term.start_ns >= second.time]
+    if not (recording.info.has_leader_request and terms):
+        return finding
+    led, *later = terms
+    if any(each.start_ns < led.end_ns and led.start_ns < each.end_ns for each in overlaps_of(recording)):
+        return finding
+
+    lag = "the term may lag behind the role, as Patroni's timeline does. If so, remove `answer` from `leader`."
+    if later and later[0].term > led.term and later[0].start_ns - led.end_ns <= polling_precision_ns(recording):
+        return as_suspected(finding, f"They did not overlap, and {led.node} went on to term {later[0].term}, so {lag}")
+    return replace(finding, why=f"{why} They did not overlap, so either the term was used again, or {lag}")
 
 
 def _find_falling_term(events: list[TermEvent], unsaved: set[str]) -> CheckResult | None:

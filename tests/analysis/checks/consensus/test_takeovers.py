@@ -60,6 +60,26 @@ def test_an_overlap_has_none_of_our_own_timers(run, lengths_ms):
     assert [(end - start) / MS for start, end, _ in overlaps_of(run.recording())] == lengths_ms
 
 
+@pytest.mark.parametrize(
+    ("events", "verdict", "may_lag"),
+    [
+        ("@1000 !n1 killed; @2000 n2 +1; @2500 n2 -1; n2 +2", "unknown", True),
+        ("@2000 n2 +1; @2080 n1 -1; @2500 n2 -1; n2 +2", "unknown", True),  # n1 may have quit at 1980 ms.
+        ("@1000 !n1 killed; @2000 n2 +1", "fail", True),
+        ("@1000 !n1 killed; @2000 n2 +1; @2500 n2 -1; @4000 n2 +2", "fail", True),
+        ("@2000 n2 +1; @2500 n2 -1; n2 +2", "fail", False),
+        ("@1000 !n1 killed; @2000 n2 +1; @2500 n2 -1; n2 +2; @4000 n3 +2", "fail", False),
+    ],
+)
+def test_a_term_that_may_lag_behind_the_role_is_explained(events, verdict, may_lag):
+    events = f"@0 n1 +1; {events}".replace("+", f"became_leader within_ns={100 * MS} term=")
+    events = events.replace("-", f"stepped_down within_ns={100 * MS} term=")
+    info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
+    result = RecordingBuilder(events, has_leader_request=True, **info).check("election-safety")
+    assert (result.result, "may lag behind the role" in result.why) == (verdict, may_lag)
+    assert RecordingBuilder(events, **info).check("election-safety").result == "fail"
+
+
 def test_a_leader_that_hangs_does_not_lead_in_the_end():
     assert polled("@2000 n1 leader_silent", 3000).check("leader-in-the-end").result == "fail"
     assert polled("@2000 n1 leader_silent; @3000 n1 leader_confirmed", 3000).check("leader-in-the-end").result == "pass"
