@@ -37,11 +37,10 @@ class ProgressLine:
             self._drawn_at_s = time.monotonic()
             self.draw(text)
 
-    def show_or_log(self, text: str) -> None:
-        """Like `show`, but without a terminal print the text every LOG_INTERVAL_S."""
+    def show_or_log(self, text: str, interval_s: float | None = None) -> None:
+        """Like `show`, but without a terminal print the text after `interval_s` of silence, or LOG_INTERVAL_S."""
         self.show(text)
-        if not self._is_terminal and time.monotonic() - self._logged_at_s >= LOG_INTERVAL_S:
-            self._logged_at_s = time.monotonic()
+        if not self._is_terminal and time.monotonic() - self._logged_at_s >= (interval_s or LOG_INTERVAL_S):
             self.say(text)
 
     def draw(self, text: str) -> None:
@@ -53,6 +52,7 @@ class ProgressLine:
 
     def say(self, text: str) -> None:
         """Print a line that stays, with or without a terminal."""
+        self._logged_at_s = time.monotonic()
         self.draw("")
         print(text, file=sys.stderr, flush=True)
 

@@ -83,7 +83,9 @@ def run(
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
             if baseline:  # A later run that is not compared says nothing about a regression.
                 plans = [replace(plan, origin=plan.origin and plan.origin.with_option("--baseline")) for plan in plans]
-            run_here = partial(run_one, results=results, simulate=simulate, verbose=verbose, slowdown=slowdown)
+            run_here = partial(
+                run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
+            )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(experiments, overrides or []) if baseline else {}

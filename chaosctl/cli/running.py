@@ -11,7 +11,7 @@ import typer
 
 from chaosctl.analysis.history.files.origin import write_origin
 from chaosctl.analysis.history.files.stored_run import read_results
-from chaosctl.cli.progress import showing_progress
+from chaosctl.cli.progress import ProgressLine, showing_progress
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
@@ -19,12 +19,16 @@ from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import origin_of_run
 from chaosctl.runner.result import RunResult, SavedRun
-from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
+from chaosctl.runner.run import run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.support import progress
 from chaosctl.support.errors import ExitCode, naming_errors
 from chaosctl.support.text import escape_controls
 
 POLL_INTERVAL_S = 0.1
+
+LONG_WAIT_S = 10
+"""Without a terminal, a wait is explained after this time, and again at this interval."""
 
 MAX_READ_BYTES = 1 << 16
 """Per node and poll, so that a noisy node cannot hold up the run."""
@@ -32,17 +36,23 @@ MAX_READ_BYTES = 1 << 16
 
 @showing_progress()
 def run_one(
-    plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
+    plan: Plan,
+    results: Path,
+    *,
+    simulate: bool,
+    verbose: bool = False,
+    quiet: bool = False,
+    slowdown: float | None = None,
 ) -> RunResult:
     """Run a plan and record it below `results`.
 
-    Runs on processes show live progress, or with `verbose` the stderr of the nodes. With a `slowdown` of 4, such a run
-    and all its timeouts take four times as long, so that a busy machine can keep up. If it is None, chaosctl chooses
-    the factor that this machine needs.
+    Runs on processes show their progress, or with `verbose` the stderr of the nodes. `quiet` leaves no progress in a
+    log. With a `slowdown` of 4, such a run and all its timeouts take four times as long, so that a busy machine can
+    keep up. If it is None, chaosctl chooses the factor that this machine needs.
     """
     if simulate:
         return run_in_simulation(plan, results)
-    watcher = _follow_logs if verbose else _watcher()
+    watcher = partial(_watch, verbose=verbose, quiet=quiet)
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
     return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
@@ -77,10 +87,27 @@ def runs_on_cluster(
         yield [partial(wait, wait_for_folder, file) for wait_for_folder, file in zip(started, files, strict=True)]
 
 
-def _watcher() -> Watcher:
-    from chaosctl.reports.terminal.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.
+async def _watch(conductor: Conductor, *, verbose: bool, quiet: bool) -> None:
+    from chaosctl.reports.terminal.live import watch  # noqa: PLC0415 - simulation runs without it.
 
-    return watch if sys.stderr.isatty() else report_slow_start
+    async with trio.open_nursery() as nursery:
+        if verbose:
+            nursery.start_soon(_follow_logs, conductor)
+        elif sys.stderr.isatty():
+            nursery.start_soon(watch, conductor)
+        if not (sys.stderr.isatty() or quiet):
+            await _log_activity(conductor)
+
+
+async def _log_activity(conductor: Conductor) -> None:
+    """Print a line for each step of a plan, and say what the run is doing whenever it has been silent for long."""
+    name, activity = conductor.plan.experiment.name, conductor.journal.activity
+    line = ProgressLine()
+    activity.on_step = lambda step: line.say(f"{name}: {step}")
+    with progress.reported_to(activity.show_work):
+        while True:
+            await trio.sleep(POLL_INTERVAL_S)
+            line.show_or_log(f"{name}: {activity.text()}", LONG_WAIT_S if activity.waited_s >= LONG_WAIT_S else None)
 
 
 async def _follow_logs(conductor: Conductor) -> None:

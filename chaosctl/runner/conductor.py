@@ -33,7 +33,7 @@ from chaosctl.runner.subjects.deployment import Deployment, Driver
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.script import Script
 from chaosctl.support import progress
-from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 FLUSH_INTERVAL_NS = 100 * NS_PER_MS
 """Bounds how much of the recording is lost if chaosctl is killed."""
@@ -73,7 +73,9 @@ class Conductor:
 
     async def start(self) -> None:
         """Start and try the subject, then set time 0. Raises RunError if it does not work."""
+        self.journal.activity.wait_for(self.deployment.recovery.describe_missing)
         await self.deployment.start()
+        self.journal.activity.begin("preflight")
         await self.deployment.preflight()
         await self.deployment.prepare_load()
         self.journal.begin()
@@ -82,6 +84,7 @@ class Conductor:
 
     async def run_load_and_faults(self) -> None:
         """Start the workload, and return when all faults have ended. The workload keeps running."""
+        self.journal.activity.begin("load and faults", to_ns(self.plan.experiment.duration))
         self.schedule.begin()
         self.script.begin()
         self.listener.begin()
@@ -96,17 +99,19 @@ class Conductor:
         A node that is still starting at the end has had no time to recover. So the period begins again once it is up.
         A user's program may take most of a short period to start, so there the period begins only after that.
         """
+        self.journal.activity.begin("grace period")
         grace_ns = to_ns(self.plan.grace_s)
         if grace_ns and not self.plan.subject.can_run_slower:
             await self._wait_for_restarts()
-        await self.clock.sleep(grace_ns)
+        await self._spend_grace(grace_ns)
         if grace_ns and self.members.is_any_starting():
             await self._wait_for_restarts()
-            await self.clock.sleep(grace_ns)
+            await self._spend_grace(grace_ns)
 
         self.grace_end_ns = self.clock.now_ns()
         self.clients.end_load()
         await self._wait_for_restarts()
+        self.journal.activity.wait_for("the last operations to end")
         await self.clock.wait_while(lambda: not self.clients.is_idle)
 
     async def wait_for_reads(self) -> None:
@@ -115,6 +120,7 @@ class Conductor:
         # A script lists the exact operations of the history, so the runner must not add probes to it.
         if not self.plan.experiment.workload.script:
             recovery = self.deployment.recovery
+            self.journal.activity.wait_for("reads to succeed again", recovery.timeout_ns)
             await recovery.wait_until_recovered(recovery.wait_for_reads)
         if self.clock.now_ns() > start_ns:
             self.grace_end_ns = self.clock.now_ns()
@@ -129,10 +135,14 @@ class Conductor:
         info = self.plan.describe_run(self.load_end_ns, self.grace_end_ns, is_simulated=False)
         checks = end_state_checks([*expect.checks, *expect.violates]) if info.recovery_timeout_ns else {}
         deadline_ns = self.clock.now_ns() + info.recovery_timeout_ns
+        overdue: list[str] = []
+        self.journal.activity.begin("end state")
+        self.journal.activity.wait_for(lambda: f"{', '.join(overdue)} to pass", info.recovery_timeout_ns)
         while checks and not (recovery.has_timed_out or self.members.has_lost_node):
             recording = self.journal.recorder.recording(replace(info, end_ns=self.grace_end_ns))
             recording.complete = True
-            if not any(run_check(name, check, recording).overdue for name, check in checks.items()):
+            overdue[:] = [name for name, check in checks.items() if run_check(name, check, recording).overdue]
+            if not overdue:
                 return
             if self.clock.now_ns() >= deadline_ns:
                 recovery.has_timed_out = True
@@ -142,11 +152,13 @@ class Conductor:
 
     async def send_final_reads(self) -> None:
         """Let the system settle, then send the last operations of the history."""
+        self.journal.activity.begin("final reads")
         await self.deployment.read_finally()
         self.journal.close_history()
 
     async def wait_for_writes(self) -> None:
         """Wait until all other operations succeed again, and report the nodes that never came back."""
+        self.journal.activity.begin("last writes")
         await self.deployment.wait_for_writes()
         self.members.report_still_starting()
 
@@ -169,18 +181,17 @@ class Conductor:
         self.load_end_ns = min(self.clock.now_ns(), self.plan.faults_end_ns)
         self.schedule.end_load(is_early=is_early)
 
+    async def _spend_grace(self, grace_ns: int) -> None:
+        self.journal.activity.begin("grace period", grace_ns)
+        await self.clock.sleep(grace_ns)
+
     async def _wait_for_restarts(self) -> None:
+        self.journal.activity.wait_for(self.deployment.recovery.describe_missing, self.members.init_timeout_ns)
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
 
     def _flush_periodically(self) -> None:
         """Write the buffered rows and update the progress display, now and after each interval until `close`."""
         if not self._is_closed:
             self.journal.recorder.flush()
-            planned_s = self.plan.experiment.duration + self.plan.grace_s
-            now_s = max(0, self.clock.now_ns() // NS_PER_S)
-            # Recovery, settling and the final reads follow the workload, and their length is not known in advance.
-            is_overtime = now_s > planned_s
-            progress.advance(
-                f"{now_s} s, waiting for the final state" if is_overtime else f"{now_s} of {planned_s:g} s"
-            )
+            progress.advance(self.journal.activity.text)
             self.clock.call_at(self.clock.now_ns() + FLUSH_INTERVAL_NS, self._flush_periodically)

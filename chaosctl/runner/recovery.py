@@ -35,6 +35,7 @@ from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_S
 
 Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
@@ -138,6 +139,14 @@ class Recovery:
             was_stuck=was_stuck,
         )
         return unserved
+
+    def describe_missing(self) -> str:
+        """Return what a start or a recovery still waits for, such as "n3 to serve write"."""
+        if starting := [name for name, member in self.members.by_name.items() if member.state != "up"]:
+            return f"{abbreviate(starting)} to start"
+        routes = self.health.unproven_routes()
+        nodes, kinds = sorted({route.node for route in routes}), sorted({route.kind for route in routes})
+        return f"{abbreviate(nodes)} to serve {abbreviate(kinds)}" if routes else "the system to serve"
 
     async def restart_programs(self) -> bool:
         """Kill `programs`, and wait until they listen again. This is no fault. Return whether there were any."""

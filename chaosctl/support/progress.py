@@ -1,7 +1,7 @@
 """Lets slow work say what it is doing, without knowing whether or how that is displayed.
 
     with progress.step("Simulating"):
-        progress.advance("12 of 60 s")      # Shows "Simulating: 12 of 60 s".
+        progress.advance(lambda: "12 of 60 s")      # Shows "Simulating: 12 of 60 s".
 
 No step is shown unless a command asks for it with `reported_to`.
 """
@@ -15,39 +15,39 @@ from functools import cache
 Display = Callable[[str], None]
 """Receives the text of the current step, or "" when there is none."""
 
-_display: ContextVar[Display] = ContextVar("display", default=lambda _text: None)
+_displays: list[Display] = [lambda _text: None]
+"""Only the last one is used. All tasks share them, because a run is displayed by another task than its own."""
+
 _step: ContextVar[str] = ContextVar("step", default="")
 _warn: ContextVar[Callable[[str], None]] = ContextVar("warn", default=lambda text: print(text, file=sys.stderr))
 
 
 @contextmanager
 def reported_to(display: Display) -> Iterator[None]:
-    """Send the steps inside the block to `display`."""
-    token = _display.set(display)
+    """Send all steps to `display` until the block ends."""
+    _displays.append(display)
     try:
         yield
     finally:
-        _display.reset(token)
+        _displays.pop()
 
 
 @contextmanager
 def step(text: str) -> Iterator[None]:
     """Show a text such as "Checking linearizable" during the block, which must not print. Steps may be nested."""
-    display = _display.get()
     token = _step.set(text)
     try:
-        display(text)
+        _displays[-1](text)
         yield
     finally:
         _step.reset(token)
-        display(_step.get())
+        _displays[-1](_step.get())
 
 
-def advance(position: str) -> None:
+def advance(position: Callable[[], str]) -> None:
     """Show how far the current step has come, such as "12 of 60 s". Outside of a step, do nothing."""
     if text := _step.get():
-        display = _display.get()
-        display(f"{text}: {position}")
+        _displays[-1](f"{text}: {position()}")
 
 
 @contextmanager

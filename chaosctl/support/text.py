@@ -11,6 +11,9 @@ from collections.abc import Sequence
 
 import msgspec
 
+MAX_NAMES_SHOWN = 3
+"""`abbreviate` only counts the others."""
+
 
 def printable(text: str, limit: int = 400) -> str:
     """Return untrusted text as one line of at most `limit` characters, with control characters escaped."""
@@ -82,3 +85,10 @@ def safe_name(name: str) -> str:
 def space_units(durations: str) -> str:
     """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
     return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)
+
+
+def abbreviate(names: Sequence[str]) -> str:
+    """Return a list such as "n1, n2, n3 and 4 more"."""
+    hidden_count = len(names) - MAX_NAMES_SHOWN
+    shown = ", ".join(names[:MAX_NAMES_SHOWN])
+    return f"{shown} and {hidden_count} more" if hidden_count > 0 else shown

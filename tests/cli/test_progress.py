@@ -1,12 +1,19 @@
 """A long run says what it is doing, and a short one does not."""
 
+import json
 import math
+import os
 import re
+import subprocess
+import sys
+from contextlib import suppress
 
+import pytest
 from typer.testing import CliRunner
 
-from chaosctl.cli import progress
+from chaosctl.cli import progress, running
 from chaosctl.cli.app import app
+from tests.services.deployment.test_elections import write_followers
 
 
 def stderr_of_run(results):
@@ -18,17 +25,42 @@ def stderr_of_run(results):
 def test_a_long_run_reports_its_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
     stderr = stderr_of_run(tmp_path)
-    for step in ("Simulating: 1 of ", "Measuring availability", "Checking agreement", "Reading the run"):
+    for step in ("Simulating: load and faults, 0 of ", "Measuring availability", "Checking agreement", "Reading the"):
         assert step in stderr
 
 
 def test_progress_never_exceeds_its_total(monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
     stderr = CliRunner().invoke(app, ["run", "paxos/no-fault", "--simulate", "--set", "settle=9s"]).stderr
-    assert "waiting for the final state" in stderr
-    assert all(float(now) <= float(total) for now, total in re.findall(r"(\S+) of (\S+) s\n", stderr))
+    assert "final reads: waiting for the system to settle, 8 of at most 9 s" in stderr
+    assert all(float(now) <= float(total) for now, total in re.findall(r"(\S+) of (?:at most )?(\S+) s\n", stderr))
 
 
 def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", math.inf)
     assert stderr_of_run(tmp_path) == ""
+
+
+@pytest.mark.processes
+def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, monkeypatch):
+    monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)
+    result = CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "forgets")), "--json"])
+    assert result.stderr.splitlines().count("named: step 1 of 1, crash") == 1
+    assert "named: end state: waiting for leader-agreed to pass, " in result.stderr
+    assert json.loads(result.stdout)
+    assert "named:" not in CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "always")), "--quiet"]).stderr
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_terminal_shows_what_the_run_waits_for_and_no_stray_control_codes(tmp_path):
+    ours, theirs = os.openpty()
+    command = [sys.executable, "-m", "chaosctl", "run", write_followers(tmp_path, "forgets")]
+    shown = b""
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=theirs, env=os.environ | {"TERM": "xterm"}):
+        os.close(theirs)
+        with open(ours, "rb", buffering=0) as terminal, suppress(OSError):  # Linux reports the end as an error.
+            while chunk := terminal.read(4096):
+                shown += chunk
+    assert re.search(rb"waiting for +leader-agreed to pass, \d of at most 3 s", shown)
+    assert not re.search(rb"(?<!\x1b)\[K", shown)

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.runner.recording.activity import Activity
 from chaosctl.runner.runtimes.runtime import Runtime
 
 MAX_EARLY_ROWS = 100_000
@@ -37,6 +38,7 @@ class Journal:
 
     def __init__(self, runtime: Runtime, recorder: Recorder) -> None:
         self.runtime = runtime
+        self.activity = Activity(runtime.now_ns)
         self.recorder = recorder
         self.has_begun = False
         self.zero_ns = 0

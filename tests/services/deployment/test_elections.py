@@ -56,6 +56,22 @@ http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 """n1 leads for ever. Its followers answer 503, and name it by a rule."""
 
 
+def write_followers(folder, rule, comparison='same = ["me", "cluster.head"]'):
+    """Write an experiment in which n3 restarts, and return its file."""
+    (folder / "node.py").write_text(NAMES_N1)
+    (folder / "named.toml").write_text(f"""
+        duration = "500ms"
+        grace = "0s"
+        recovery_timeout = "{3 if rule == "forgets" else 60}s"
+        stepwise = true
+        faults = [{{ kind = "crash", target = "n3", at = "200ms", restart_after = "100ms" }}]
+        system.service.start = ["python3", "node.py", "{{listen:8080}}", "{{name}}", "{{data}}", "{rule}"]
+        system.service.ready = "http://{{listen:8080}}/health"
+        system.service.leader = {{ get = "/status", {comparison} }}
+    """)
+    return folder / "named.toml"
+
+
 def plan(*overrides, name="election"):
     return load_plan(EXAMPLE / f"{name}.toml", seed=1, overrides=overrides, simulate=False)
 
@@ -128,18 +144,8 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     ],
 )
 def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, comparison, outcome):
-    (tmp_path / "node.py").write_text(NAMES_N1)
-    (tmp_path / "named.toml").write_text(f"""
-        duration = "500ms"
-        grace = "0s"
-        recovery_timeout = "{3 if rule == "forgets" else 60}s"
-        stepwise = true
-        faults = [{{ kind = "crash", target = "n3", at = "200ms", restart_after = "100ms" }}]
-        system.service.start = ["python3", "node.py", "{{listen:8080}}", "{{name}}", "{{data}}", "{rule}"]
-        system.service.ready = "http://{{listen:8080}}/health"
-        system.service.leader = {{ get = "/status", {comparison} }}
-    """)
-    result = run_one(load_plan(tmp_path / "named.toml", seed=1, overrides=[], simulate=False), tmp_path, simulate=False)
+    file = write_followers(tmp_path, rule, comparison)
+    result = run_one(load_plan(file, seed=1, overrides=[], simulate=False), tmp_path, simulate=False)
     check = result.verdict.checks.get("leader-agreed")
     assert outcome in (check.why if check else " ".join(untested_notes(result.recording)))
     assert (result.verdict.verdict == "pass") == (rule != "forgets")
