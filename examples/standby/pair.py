@@ -19,6 +19,7 @@ import sqlite3
 import sys
 import threading
 import time
+from types import SimpleNamespace
 from urllib.request import Request, urlopen
 
 from flask import Flask, abort, request
@@ -30,8 +31,8 @@ IS_SYNCHRONOUS = "--synchronous" in sys.argv
 
 app = Flask(__name__)
 lock = threading.Lock()
-heard_at = time.monotonic()  # As a standby: the last heartbeat.
-confirmed_at = -PEER_TIMEOUT_S  # As a primary: when it sent the last one that the standby has confirmed.
+# When this node last got a heartbeat as a standby, and when it sent the last confirmed one as a primary.
+last = SimpleNamespace(heard=time.monotonic(), confirmed=-PEER_TIMEOUT_S)
 
 database = sqlite3.connect(os.path.join(os.environ["DATA"], "pair.db"), check_same_thread=False)
 database.execute("PRAGMA journal_mode = WAL")
@@ -59,16 +60,15 @@ def call_peer(path, body=None):
 
 def replicate():
     """Send the state to the standby, and return whether it has saved it. The caller holds the lock."""
-    global confirmed_at
     sent_at = time.monotonic()
     is_confirmed = call_peer("/replica", state)
     if is_confirmed:
-        confirmed_at = sent_at
+        last.confirmed = sent_at
     return is_confirmed
 
 
 def is_serving():
-    has_standby = time.monotonic() - confirmed_at < PEER_TIMEOUT_S
+    has_standby = time.monotonic() - last.confirmed < PEER_TIMEOUT_S
     return state["role"] == "alone" or (state["role"] == "primary" and has_standby)
 
 
@@ -93,7 +93,6 @@ def key_value(key):
 
 @app.post("/replica")
 def replica():
-    global heard_at
     primary = request.get_json(force=True)
     if primary["term"] < state["term"]:  # Before the lock too, because a replaced primary holds its own meanwhile.
         abort(409)
@@ -102,7 +101,7 @@ def replica():
             abort(409)
         if (primary["term"], primary["version"]) > (state["term"], state["version"]):
             save(**primary | {"role": "standby"})
-        heard_at = time.monotonic()
+        last.heard = time.monotonic()
     return {}
 
 
@@ -115,7 +114,7 @@ def watch():
                 save(role="primary")  # First, because the peer may take over as soon as it has our state.
             if state["role"] == "primary":
                 replicate()
-            elif state["role"] == "standby" and state["version"] and time.monotonic() - heard_at > TAKEOVER_AFTER_S:
+            elif state["role"] == "standby" and state["version"] and time.monotonic() - last.heard > TAKEOVER_AFTER_S:
                 print("no heartbeat, promoting myself", file=sys.stderr)
                 save(role="alone", term=state["term"] + 1)
 
