@@ -2,9 +2,15 @@
 
 import itertools
 import posixpath
+import re
 from collections.abc import Mapping, Sequence
 
 from chaosctl.experiment.values import toml_text
+
+_SHELL_WITH_SCRIPT = re.compile(r"(\S*/)?(ba|da|z)?sh( -\w+)* -\w*c (?P<script>.*)", re.DOTALL)
+_BETWEEN_COMMANDS = re.compile(r"&&|[;\n]|(?<![^\s;])(?:exec|then|else|fi|do|done|wait)(?![^\s;])")
+_NAME = re.compile(r"[A-Za-z_][\w.:-]*")
+_FILE_NAME = re.compile(r"\w[\w.-]*\.[a-z]+")
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
@@ -20,9 +26,24 @@ def system_text(system: str, broken: str | None, options: Mapping[str, object], 
 
 
 def program_text(command: Sequence[str]) -> str:
-    """Return a program without its folders and options: `/usr/bin/python3 app/kvd.py --port 1` is "python3 kvd.py"."""
-    words_before_options = itertools.takewhile(lambda word: not word.startswith("-"), command)
-    return " ".join(posixpath.basename(word) for word in words_before_options)
+    """Return what a command runs, without folders, options and placeholders.
+
+    /usr/bin/python3 app/kvd.py --port 1           python3 kvd.py
+    java -Xmx1g -jar kvd.jar                       java kvd.jar
+    sh -c "cd app && ROLE=primary exec ./kvd"      kvd
+    """
+    words = list(command)
+    if match := _SHELL_WITH_SCRIPT.fullmatch(" ".join(words)):
+        commands = filter(None, map(str.split, _BETWEEN_COMMANDS.split(match["script"])))
+        words = next(reversed(list(commands)), words)  # Those before the last one only prepare it.
+    words = [word for word in words if posixpath.basename(word) != "env" and "=" not in word] or words
+
+    program, *arguments = (posixpath.basename(word.strip("\"'")) for word in words)
+    shown = list(itertools.takewhile(_NAME.fullmatch, arguments))
+    if not shown:  # An interpreter has its own options before the file or module that it runs.
+        pairs = itertools.pairwise(["", *arguments])
+        shown = [word for option, word in pairs if option == "-m" or _FILE_NAME.fullmatch(word)][:1]
+    return " ".join([program, *shown])
 
 
 def system_name(kind: str) -> str:

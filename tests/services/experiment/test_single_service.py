@@ -277,3 +277,22 @@ def test_text_for_a_choice_of_numbers_is_an_input_error():
     text = 'name = "x"\n[system.service]\nkind = "galera"\noptions.wsrep_sync_wait = "on"'
     with pytest.raises(BadInput, match='must be one of 0, 1, not "on"'):
         load(text, catalogue())
+
+
+@pytest.mark.parametrize(
+    ("start", "name"),
+    [
+        ('"/usr/bin/python3", "app/kvd.py", "{listen:8080}", "--majority"', "python3 kvd.py"),
+        ('"./kvd", "--role", "primary", "--host", "127.0.0.1"', "kvd"),
+        ('"python3", "-u", "-m", "uvicorn", "app:app"', "python3 uvicorn"),
+        ('"java", "-Xmx1g", "-jar", "target/kvd.jar"', "java kvd.jar"),
+        ('"env", "ROLE=primary", "./kvd"', "kvd"),
+        ('"sh", "start.sh"', "sh start.sh"),
+        ('"sh", "-c", "cd app && ROLE={name} exec python3 pair.py > log"', "python3 pair.py"),
+        ('"/bin/bash", "-ec", "if [ {name} = n1 ]; then ./kvd --primary; else ./kvd; fi"', "kvd"),
+        ('"sh", "-c", " "', "sh"),
+        ('"python3", { n1 = "pair.py", n2 = "pair.py", n3 = "witness.py" }', "python3 pair.py"),
+    ],
+)
+def test_a_service_is_named_after_what_its_command_runs(start, name):
+    assert load(service_file(start=start), catalogue()).system.subject == f"your service {name}"
