@@ -1,16 +1,20 @@
 """NATS JetStream: a stream of messages with a copy on each node, on Raft (NATS manual, "JetStream Clustering").
 
-The stream serves as a set: `add` publishes an element, and `read` replays the stream from its start. So a message that
+The stream serves as a set: `add` publishes an element, and `read` returns all that the stream has. So a message that
 was acknowledged and then lost shows up as a missing element.
+
+To replay the stream for each read would overload a run within a minute. So a read continues where the previous one has
+ended, if the stream still has that message. After a pause, as before the final reads, it replays the whole stream.
 
 K. Kingsbury, "Jepsen: NATS 2.12.1" (2025): a server acknowledges messages before they are on its disk.
 """
 
 import asyncio
 import json
+import time
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, TypeVar
 
 from chaosctl.services.servers.system import Refused, System, SystemOptions
 
@@ -27,6 +31,12 @@ TERM_AND_VOTE_FILE = "jetstream/jetstream/$SYS/_js_/S-*/tav.idx"
 """Raft's state for the stream, below a node's folder. It starts with the term, which the API does not reveal."""
 TERM_BYTES = 8
 
+MAX_PAUSE_S = 1.0
+"""A read that follows the previous one later than this trusts nothing that was read before."""
+
+CONSUMER_START_S = 0.2
+"""A consumer that has just been created may report that it has no messages, so we ask it again after this time."""
+
 T = TypeVar("T")
 
 
@@ -35,6 +45,13 @@ class NatsOptions(SystemOptions, frozen=True):
 
     sync_interval: str = "2m"
     """How often a server syncs its files. `always`: before it acknowledges. To change this, you need NATS 2.10."""
+
+
+class _Replay(NamedTuple):
+    """The elements of a stream up to the message with some sequence number."""
+
+    elements: tuple[int, ...] = ()
+    last_sequence: int = 1
 
 
 class Nats(System):
@@ -53,6 +70,9 @@ class Nats(System):
     minimum_versions: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
+    _replay = _Replay()
+    """What the latest read has found. Threads share it, and replace it as a whole."""
+    _last_read_s = 0.0
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
@@ -114,7 +134,11 @@ class Nats(System):
 
     def read(self, client: "_Client") -> list[int]:
         """Return all messages, as one of the servers has them."""
-        return client.run(_read_all_messages(client.jetstream))
+        if time.monotonic() - self._last_read_s > MAX_PAUSE_S:
+            self._replay = _Replay()
+        self._last_read_s = time.monotonic()
+        replay = self._replay = client.run(_continue_replay(client.jetstream, self._replay))
+        return list(replay.elements)
 
 
 class _Client:
@@ -147,17 +171,31 @@ async def _ignore_error(_error: Exception) -> None:
     """Suppress the client's error log. The failing request raises the error anyway."""
 
 
-async def _read_all_messages(jetstream: Any) -> list[int]:
-    """Subscribe to the stream from its start, and return the elements that it had at that moment."""
+async def _continue_replay(jetstream: Any, known: _Replay) -> _Replay:
+    """Return the whole stream, of which `known` was the start when it was read."""
+    rest = await _replay_from(jetstream, known.last_sequence)
+    if rest.elements[:1] == known.elements[-1:] or not known.elements:
+        return _Replay(known.elements[:-1] + rest.elements, rest.last_sequence)
+    return await _replay_from(jetstream, 1)  # The server has lost that message, or does not have it yet.
+
+
+async def _replay_from(jetstream: Any, sequence: int) -> _Replay:
+    """Subscribe to the stream from a sequence number on, and return the elements that it had at that moment."""
+    from nats.js.api import ConsumerConfig, DeliverPolicy  # noqa: PLC0415
+
     inbox: asyncio.Queue[Any] = asyncio.Queue()
-    subscription = await jetstream.subscribe(STREAM_NAME, ordered_consumer=True, cb=inbox.put)
+    start = ConsumerConfig(deliver_policy=DeliverPolicy.BY_START_SEQUENCE, opt_start_seq=sequence)
+    subscription = await jetstream.subscribe(
+        STREAM_NAME, stream=STREAM_NAME, config=start, ordered_consumer=True, cb=inbox.put
+    )
     consumer = await subscription.consumer_info()
+    if not consumer.delivered.consumer_seq and not consumer.num_pending:
+        await asyncio.sleep(CONSUMER_START_S)
+        consumer = await subscription.consumer_info()
     # The server has been sending since we subscribed. The total is what it has sent plus what it has yet to send.
     message_count = consumer.delivered.consumer_seq + consumer.num_pending
 
-    elements = []
-    for _ in range(message_count):
-        message = await inbox.get()
-        elements.append(json.loads(message.data))
+    messages = [await inbox.get() for _ in range(message_count)]
     await subscription.unsubscribe()
-    return elements
+    elements = tuple(json.loads(message.data) for message in messages)
+    return _Replay(elements, messages[-1].metadata.sequence.stream if messages else sequence)
