@@ -46,7 +46,7 @@ def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, mo
     monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)
     result = CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "forgets")), "--json"])
     assert result.stderr.splitlines().count("named: step 1 of 1, crash") == 1
-    assert "named: end state: waiting for leader-agreed to pass, " in result.stderr
+    assert "named: step 1 of 1, crash: waiting for n3 to name the leader, " in result.stderr
     assert json.loads(result.stdout)
     assert "named:" not in CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "always")), "--quiet"]).stderr
 
@@ -56,6 +56,7 @@ def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, mo
 def test_a_terminal_shows_what_the_run_waits_for_and_no_stray_control_codes(tmp_path):
     ours, theirs = os.openpty()
     command = [sys.executable, "-m", "chaosctl", "run", write_followers(tmp_path, "forgets")]
+    command += ["--set", "stepwise=false", "--set", "grace=2s"]
     shown = b""
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=theirs, env=os.environ | {"TERM": "xterm"}):
         os.close(theirs)

@@ -12,6 +12,7 @@ identify *another* node in the answer of a follower. That also tells apart the t
 """
 
 from itertools import permutations
+from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.consensus import LeaderAnswer, LeaderSeen
 from chaosctl.analysis.history.events import events_of, node_events
@@ -20,17 +21,32 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.support.text import printable_json
 
 
+class Naming(NamedTuple):
+    """The keys of `LeaderAnswer.values` with the ID of the leader, and with that of the node which answers."""
+
+    leader_key: str
+    own_key: str
+
+
 @cached_per_recording
 def named_leaders(recording: Recording) -> dict[str, LeaderSeen | None]:
     """Return whom each answer names, by the ID of its event. Return nothing if followers do not name their leader."""
     answers = [answer for answer in events_of(recording, LeaderAnswer) if answer.time <= recording.info.end_ns]
+    naming = find_naming(answers, _settled_answers(recording, answers))
+    if naming is None:
+        return {}
+    nodes = _nodes_by_id(answers, naming.own_key)
+    return {answer.id: _as_leader_seen(answer, naming.leader_key, nodes) for answer in answers}
+
+
+def find_naming(answers: list[LeaderAnswer], settled: list[LeaderAnswer]) -> Naming | None:
+    """Return how answers name the leader, or None if none of the `settled` ones names another node."""
     keys = dict.fromkeys(key for answer in answers for key in answer.values)
-    settled = _settled_answers(recording, answers)
     for leader_key, own_key in permutations(keys, 2):
         nodes = _nodes_by_id(answers, own_key)
         if any(nodes.get(answer.values.get(leader_key), answer.node) != answer.node for answer in settled):
-            return {answer.id: _as_leader_seen(answer, leader_key, nodes) for answer in answers}
-    return {}
+            return Naming(leader_key, own_key)
+    return None
 
 
 def _settled_answers(recording: Recording, answers: list[LeaderAnswer]) -> list[LeaderAnswer]:

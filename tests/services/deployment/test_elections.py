@@ -40,9 +40,9 @@ http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 NAMES_N1 = """
 import http.server, json, os, sys
 address, name, data, rule = sys.argv[1:]
-has_restarted = os.path.exists(data + "/started")
-open(data + "/started", "w").close()
-knows = name == "n1" or {"always": True, "forgets": not has_restarted, "never": False}[rule]
+starts = len(os.listdir(data)) + 1
+open(f"{data}/{starts}", "w").close()
+knows = name == "n1" or {"always": True, "forgets": starts != 2, "never": False}[rule]
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -60,11 +60,11 @@ def write_followers(folder, rule, comparison='same = ["me", "cluster.head"]'):
     """Write an experiment in which n3 restarts, and return its file."""
     (folder / "node.py").write_text(NAMES_N1)
     (folder / "named.toml").write_text(f"""
-        duration = "500ms"
+        duration = "1500ms"
         grace = "0s"
         recovery_timeout = "{3 if rule == "forgets" else 60}s"
         stepwise = true
-        faults = [{{ kind = "crash", target = "n3", at = "200ms", restart_after = "100ms" }}]
+        faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "100ms" }}]
         system.service.start = ["python3", "node.py", "{{listen:8080}}", "{{name}}", "{{data}}", "{rule}"]
         system.service.ready = "http://{{listen:8080}}/health"
         system.service.leader = {{ get = "/status", {comparison} }}
@@ -149,6 +149,17 @@ def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, 
     check = result.verdict.checks.get("leader-agreed")
     assert outcome in (check.why if check else " ".join(untested_notes(result.recording)))
     assert (result.verdict.verdict == "pass") == (rule != "forgets")
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_later_fault_cannot_hide_a_follower_that_has_lost_its_leader(tmp_path):
+    crash = '{ kind = "crash", target = "n3", at = "%s", restart_after = "100ms" }'
+    overrides = [f"faults=[{crash % '1s'}, {crash % '2s'}]", "duration=3s"]
+    twice = load_plan(write_followers(tmp_path, "forgets"), seed=1, overrides=overrides, simulate=False)
+    checks = run_one(twice, tmp_path, simulate=False).verdict.checks
+    assert "n3 did not name the leader" in checks["progress"].why
+    assert "n3: none" in checks["leader-agreed"].why
 
 
 @pytest.mark.processes
