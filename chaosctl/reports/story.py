@@ -14,6 +14,8 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -137,6 +139,8 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case _:
             yield _pass_summary(verdict)
             yield from _allowed_overlap(run, verdict)
+            for step in events_of(run.recording, StepRepeated):
+                yield printable(f"But no node took over in {step.fault}, until chaosctl repeated it after a rest.")
     overload = "" if run.recording.is_interrupted else describe_overloads(run.recording)  # It may have been temporary.
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):

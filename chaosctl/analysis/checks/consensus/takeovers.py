@@ -12,6 +12,8 @@ section 6.2). Without it, an isolated leader keeps its claim, although it can co
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import Overlap, leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
@@ -30,13 +32,17 @@ class LeaderReplaced:
 
     The result is unknown if the design may explain that none did: the old leader still holds its claim, as with a lock
     that never expires, or the other nodes are no majority.
+
+    The faults of the default plan follow each other quickly, so a standby may still be catching up. The first time
+    that no node takes over, the plan repeats the fault after a rest of `recovery_timeout`. Only that repetition counts.
     """
 
     timing = Timing.TRUE_TIMES
     needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
-        failures = leader_failures(recording)
+        repeated = {event.fault for event in events_of(recording, StepRepeated)}
+        failures = [failure for failure in leader_failures(recording) if failure.fault.row.name not in repeated]
         if not failures:
             return not_applicable(recording, 'No fault with until = "takeover" hit a leader.')
 

@@ -181,6 +181,12 @@ class StepEnded(RunnerEvent):
     """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
 
 
+class StepRepeated(RunnerEvent):
+    """No node took over in a fault of the default plan, so it is repeated after `recovery_timeout` without faults."""
+
+    fault: str
+
+
 class NotTried(RunnerEvent):
     """A stepwise run skipped a fault."""
 

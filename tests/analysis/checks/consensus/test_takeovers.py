@@ -31,6 +31,20 @@ def test_a_failed_leader_must_get_a_successor(run, verdict):
 
 
 @pytest.mark.parametrize(
+    ("later", "verdict"),
+    [
+        (f"@6000 !n1 step_repeated fault=split; @7100 n1 {QUITS}; @7500 n2 {LEADS}", "pass"),
+        (f"@6000 !n1 step_repeated fault=split; @7100 n1 {QUITS}", "fail"),
+        (f"@7100 n1 {QUITS}; @7500 n2 {LEADS}", "fail"),  # Another fault, which the user has asked for.
+    ],
+)
+def test_only_the_repetition_of_a_missed_takeover_counts(later, verdict):
+    run = polled(f"@1500 n1 {QUITS}; @3100 n1 {LEADS}; {later}", 3000)
+    run.fault(7000, 9000, name="again", targets=["n1"], keys={"until": "takeover"})
+    assert run.check("leader-replaced").result == verdict
+
+
+@pytest.mark.parametrize(
     ("run", "verdict"),
     [
         (polled(f"@2000 n2 {LEADS}; @2500 n1 {QUITS}", 4000), "pass"),  # Leases may overlap.
