@@ -1,0 +1,65 @@
+"""A primary with a standby passes with true numbers, and its lost writes fail. The pair is that of examples/standby."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.cli.running import run_one
+from chaosctl.reports.refusals import undeclared_status_hints
+from chaosctl.runner.planning import load_plan
+
+EXAMPLE = Path(__file__).parents[3] / "examples" / "standby"
+
+WITHOUT_FAULTS = ("faults=[]", "stepwise=false", "duration=2s", "grace=0s", "expect.thresholds=[]")
+PATIENT_CLIENTS = ("workload.rate=20", "workload.timeout=10s")
+
+pytestmark = pytest.mark.processes
+
+
+def run(name, folder, *overrides):
+    plan = load_plan(EXAMPLE / f"{name}.toml", seed=1, overrides=overrides, simulate=False)
+    return run_one(plan, folder, simulate=False)
+
+
+def start_with(*arguments):
+    """Return the override for the Python that has Flask."""
+    return f"system.service.start={json.dumps([sys.executable, *arguments])}"
+
+
+@pytest.fixture
+def patient_pair(tmp_path):
+    """The asynchronous pair with timeouts that no busy machine reaches."""
+    program = (EXAMPLE / "pair.py").read_text()
+    for timeout in ("PEER_TIMEOUT_S = ", "TAKEOVER_AFTER_S = "):
+        assert timeout in program
+        program = program.replace(timeout, f"{timeout}60 + ")
+    (tmp_path / "pair.py").write_text(program)
+    return start_with(str(tmp_path / "pair.py")), *WITHOUT_FAULTS, *PATIENT_CLIENTS
+
+
+@pytest.mark.thorough
+def test_a_healthy_pair_serves_every_operation(tmp_path, patient_pair):
+    result = run("asynchronous", tmp_path, *patient_pair)
+    assert result.verdict.checks["progress"].result == "pass"
+    assert result.metrics.find("availability").value == 1
+    assert list(undeclared_status_hints(result.recording)) == []
+
+
+@pytest.mark.thorough
+def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
+    result = run("asynchronous", tmp_path, *patient_pair, "system.service.operations.write.refused=[]")
+    [hint] = undeclared_status_hints(result.recording)
+    assert "add refused = [503] to the request (write)" in hint
+    assert result.metrics.find("availability", f="read").value == 1
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("name", "flags", "linearizable"), [("asynchronous", [], "fail"), ("synchronous", ["--synchronous"], "pass")]
+)
+def test_only_the_synchronous_pair_keeps_its_writes_at_a_failover(tmp_path, name, flags, linearizable):
+    verdict = run(name, tmp_path, start_with("pair.py", *flags)).verdict
+    assert verdict.checks["linearizable"].result == linearizable
+    assert "fail" not in {threshold.result for threshold in verdict.thresholds}
