@@ -1,13 +1,16 @@
 """The preflight tells the adapter what a correct service returns. Whole runs are in test_runs.py."""
 
+from itertools import cycle
 from random import Random
 from unittest.mock import Mock
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from chaosctl.analysis.history.records import Operation
 from chaosctl.services.deployment.preflight import WorkloadPreflight
+from chaosctl.support.errors import RunError
 from tests.conftest import plan_of
 
 EXPERIMENT = """
@@ -38,3 +41,31 @@ def test_a_read_must_return_what_its_workload_reads(workload, argument, shape):
     trio.run(run_preflight)
 
     assert expectations["read"]["shape"] == shape
+
+
+def run_preflight_with(answer):
+    """Try a counter on three nodes, of which the runner asks each in turn. Return the seconds that it took."""
+    plan = plan_of(EXPERIMENT.format(workload="g-counter", argument="delta"))
+    nodes = cycle(plan.workload.nodes)
+
+    async def complete(invocation):
+        node = invocation.node or next(nodes)
+        return Operation(index=0, time=0, process=0, f=invocation.f, node=node, **answer(node))
+
+    async def run_preflight():
+        await WorkloadPreflight(plan.experiment.system, plan.workload, Mock(complete=complete), Random(1)).run()
+        return trio.current_time()
+
+    return trio.run(run_preflight, clock=MockClock(autojump_threshold=0))
+
+
+def test_followers_that_refuse_do_not_use_up_the_time_for_the_start():
+    refusal = {"type": "fail", "error": ["temporarily-unavailable"]}
+    assert run_preflight_with(lambda node: {"type": "ok"} if node == "n3" else refusal) == 0
+
+
+@pytest.mark.parametrize(("status", "is_named"), [(403, True), (404, False)])
+def test_a_status_that_a_follower_may_send_comes_with_the_key_for_it(status, is_named):
+    with pytest.raises(RunError) as raised:
+        run_preflight_with(lambda _node: {"type": "fail", "error": ["not-supported", "No."], "status": status})
+    assert (f"refused = [{status}]" in str(raised.value)) == is_named

@@ -118,7 +118,9 @@ class StandardOperations(Operations):
             return _value_of(name, exchange, expected)
         except RequestMismatch as mismatch:
             error = with_advice(mismatch, name, expected)
-            raise Refused(f"{self.options.table}.operations.{name}: {error}", mismatch.code) from mismatch
+            raise Refused(
+                f"{self.options.table}.operations.{name}: {error}", mismatch.code, status=mismatch.status
+            ) from mismatch
 
 
 def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) -> object:
