@@ -107,7 +107,7 @@ class NamedLeaders:
             return Reported("leader_seen").unmet_in(recording)
         if named_leaders(recording):
             return None
-        why = "No follower named the leader in a field that `leader` compares with a node's name, address or ID."
+        why = "No follower's answer to `leader` names the leader."
         return not_applicable(recording, why)
 
 

@@ -161,11 +161,12 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
         yield _Section(_Priority.FAULTS, tables, unless=_Priority.OUTLINE)
 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
-    refusals = refusals_note(run.recording, only_notable=True)
-    for notes in (story.not_tried, problems, [refusals] if refusals else []):
+    for notes in (story.not_tried, problems):
         yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
     if story.metrics:
         yield _Section(_Priority.METRICS, [Group("", highlights_table(story, width))])
+    if refusals := refusals_note(run.recording, only_notable=True):
+        yield _Section(_Priority.METRICS, _sentence_versions([refusals], width))
     yield _Section(_Priority.NEXT, [unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)

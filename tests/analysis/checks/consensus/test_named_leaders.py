@@ -72,4 +72,4 @@ def test_a_follower_without_the_right_leader_fails(events, names):
 def test_a_field_in_which_healthy_followers_name_nobody_is_not_judged(events):
     result = agreement(events)
     assert result.result == "unknown"
-    assert "No follower named the leader" in result.why
+    assert "names the leader" in result.why
