@@ -13,6 +13,7 @@ from chaosctl.analysis.history import event_types
 from chaosctl.analysis.history.event_types import MalformedEventError, RecordedEvent
 from chaosctl.analysis.history.event_types.consensus import (
     BecameLeader,
+    LeaderAnswer,
     LeaderClaim,
     LeaseRenewed,
     MembersChanged,
@@ -53,7 +54,8 @@ def test_a_metric_has_no_value_if_its_events_are_malformed(token, is_measured):
 def test_patterns_emit_every_field_that_is_read():
     """Otherwise, renaming an event or a field in a pattern would silently disable a check."""
     emitted_types = _emitted_types()
-    for reader in set(_reader_types()) - {MembersChanged}:  # No built-in pattern changes its members.
+    # No built-in pattern changes its members, and only a service is asked who leads.
+    for reader in set(_reader_types()) - {MembersChanged, LeaderAnswer}:
         writers = [
             event_type
             for event_type in emitted_types
