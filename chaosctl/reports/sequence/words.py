@@ -15,7 +15,7 @@ from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import error_name
-from chaosctl.support.text import printable
+from chaosctl.support.text import abbreviate, printable
 from chaosctl.support.units import NS_PER_MS
 
 # The bounds of one value: its length, and the items and nesting of its lists and objects.
@@ -76,7 +76,7 @@ def request_words(call: Call) -> str:
 
 def sent_words(call: Call) -> str:
     """Return the words on the arrow to the node that was asked last, such as "propose 7, refused by n2"."""
-    refusers = printable(" and ".join(call.last.refused_by))
+    refusers = printable(abbreviate(list(call.last.refused_by)))
     return f"{request_words(call)}, refused by {refusers}" if refusers else request_words(call)
 
 

@@ -101,3 +101,9 @@ def test_a_probe_reads_the_key_after_a_refused_cas(simulate):
     overrides = ["system.nodes=1", "system.options.changes_from=1", "workload.options={ keys = 1, reads = 0, cas = 1 }"]
     run = simulate(KEEPER, overrides=overrides)
     assert run.finished.verdict.checks["progress"].result == "pass", run.why
+
+
+def test_a_start_that_operations_outlast_by_moving_does_not_lower_the_throughput(simulate):
+    """The leader needs 2 ms for each task. While it is elected, each operation visits many of the 34 nodes."""
+    run = simulate("leader-workers/bottleneck", overrides=["system.nodes=34"])
+    assert run.metric("throughput") == pytest.approx(500, rel=0.01)
