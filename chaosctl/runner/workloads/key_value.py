@@ -73,7 +73,7 @@ class KeyValue(Workload):
     def __post_init__(self) -> None:
         self._next_value = count(1)
         # The latest value of each key that any answer has shown. A cas expects this value, so that it can succeed.
-        self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
+        self._last_seen: dict[Key, int | None] = dict.fromkeys(range(self.options.keys))
         self._awaits_first_write = self.options.writes_first and self.options.reads < 1
         self._current_key = -1  # The key of the last operation. At first it is none of the keys.
         self._operations_left_on_key = 0
@@ -139,11 +139,11 @@ class KeyValue(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         if kind == "read":
             return Invocation("read", [key, None])
-        if key not in self._keys:  # It was set aside.
+        if key in self._keys_set_aside:
             return None
         if kind == "write":
             return Invocation("write", [key, next(self._next_value)])
-        old_value = self._last_seen[int(key)]
+        old_value = self._last_seen.get(key)
         return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
     def small_script(self) -> list[Invocation]:

@@ -27,7 +27,7 @@ from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 from chaosctl.support import registry
-from tests.conftest import plan_of
+from tests.conftest import plan_of, text_of
 
 NODES = ("n1", "n2", "n3")
 
@@ -351,3 +351,11 @@ def test_writes_first_lasts_until_a_write_succeeds_and_adds_none_to_pure_reads()
     assert "read" in {operation.f for operation in generate(workload, 30)}
     only_reads = KeyValue(KeyValueOptions(reads=1, writes_first=True), NODES, {})
     assert {operation.f for operation in generate(only_reads, 30)} == {"read"}
+
+
+@pytest.mark.parametrize("key", ["cart", 99])
+def test_a_key_that_only_a_script_uses_is_probed_too(key):
+    """Otherwise the runner would give that key up, although a write of it hangs for ever."""
+    workload = plan_of(text_of("raft/crash")).workload
+    assert workload.probe_key("write", key).value[0] == key
+    assert workload.probe_key("cas", key) is None  # Nobody has seen a value yet.
