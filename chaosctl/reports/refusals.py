@@ -54,14 +54,15 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     # A read has moved on whatever its status was, so the key would not help it.
     unmoved = (call for call in calls if call.last.status and not call.is_answered and call.error != CANNOT_SERVE)
     failed = Counter((call.last.status, call.invoked.f) for call in unmoved)
-    notable = [(status, f, count) for (status, f), count in failed.most_common() if _is_notable(count, sent[f])]
-    for status, f, count in notable[:1]:
-        names = ", ".join(sorted({f, *(call.invoked.f for call in calls if call.last.status == status)}))
-        yield printable(
-            f"{count} of {sent[f]} {f} operations ended in status {status}. If that always means that the node cannot"
-            f" serve and has changed nothing, add refused = [{status}] to the request ({names})."
-            " Clients then ask another node."
-        )
+    for (status, f), count in failed.most_common():
+        if _is_notable(count, sent[f]):
+            names = ", ".join(sorted({call.invoked.f for call in calls if call.last.status == status}))
+            yield printable(
+                f"{count} of {sent[f]} {f} operations ended in status {status}. If that always means that the node"
+                f" cannot serve and has changed nothing, add refused = [{status}] to the request ({names})."
+                " Clients then ask another node."
+            )
+            return
 
 
 def _sent_calls(recording: Recording) -> list[Call]:
