@@ -1,6 +1,6 @@
 """Tells which nodes could not serve, which availability does not show if clients were served elsewhere.
 
-    Refusals by node: n2 45 of 45 operations, n3 2 of 50. Clients moved 46 operations to another node.
+    Some nodes could not serve: n2 refused 45 of 45 operations, n3 2 of 50. Clients moved 46 operations to another node.
 
 A node *refuses* an operation here if it answers that it cannot serve now and has changed nothing. A correct "no", such
 as that to a cas from a wrong value, does not count.
@@ -34,8 +34,10 @@ def refusals_note(recording: Recording, *, only_notable: bool = False) -> str:
     hidden = Counter(node for call in calls if call.is_in_time for node in call.last.refused_by)
     if not refused or (only_notable and not any(_is_notable(hidden[node], offered[node]) for node in hidden)):
         return ""
-    first, *others = (f"{node} {count} of {offered[node]}" for node, count in refused.most_common())
-    note = f"Refusals by node: {', '.join([f'{first} operations', *others])}."
+    (first, first_count), *others = refused.most_common()
+    counts = [f"{first} refused {first_count} of {offered[first]} operations"]
+    counts += [f"{node} {count} of {offered[node]}" for node, count in others]
+    note = f"{'Some nodes' if others else 'One node'} could not serve: {', '.join(counts)}."
     if moved_count := sum(bool(call.last.refused_by) for call in calls):
         note += f" Clients moved {count_text(moved_count, 'operation')} to another node."
     return printable(note)

@@ -140,7 +140,10 @@ def _reasons(run: StoredRun) -> Iterator[str]:
             yield _pass_summary(verdict)
             yield from _allowed_overlap(run, verdict)
             for step in events_of(run.recording, StepRepeated):
-                yield printable(f"But no node took over in {step.fault}, until chaosctl repeated it after a rest.")
+                yield printable(
+                    f"But no node took over in {step.fault}. A standby may still have been catching up, so chaosctl"
+                    " waited and repeated that fault, and then one did."
+                )
     overload = "" if run.recording.is_interrupted else describe_overloads(run.recording)  # It may have been temporary.
     shown_doubts = verdict.reasons[:MAX_REASONS] if verdict.verdict == "unknown" else []
     if overload and not any(overload in doubt for doubt in shown_doubts):
