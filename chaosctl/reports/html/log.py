@@ -189,6 +189,8 @@ class _Steps:
         request, reply = self._requests.get(index), self._replies.get(index)
         if reply and (reply.delivered_ns or 0) > call.ended_ns:
             reply = None  # The client had given up.
+        if reply and reply.row.process in call.last.refused_by:
+            reply = None  # The operation had moved on.
         words = sent_words(call) if row.type == "invoke" else answer_words(call)
         arrow = Arrow(
             time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_of_request=True, operation=index

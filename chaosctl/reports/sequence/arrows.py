@@ -66,7 +66,12 @@ class Arrows:
         if any(thread < index < row.index for index in self._scene.calls):  # Another request stands in between.
             words += f" ({request_words(call)})"
         reply = self._replies.get(thread)
-        if reply is not None and reply.delivered_ns is not None and reply.delivered_ns <= row.time:
+        if (
+            reply is not None
+            and reply.delivered_ns is not None
+            and reply.delivered_ns <= row.time
+            and reply.row.process not in row.refused_by
+        ):
             sender = reply.row.process
         elif row.is_answer:
             sender = call.node
