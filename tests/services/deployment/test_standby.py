@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.cli.running import run_one
 from chaosctl.reports.refusals import undeclared_status_hints
 from chaosctl.runner.planning import load_plan
@@ -53,6 +54,17 @@ def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
     [hint] = undeclared_status_hints(result.recording)
     assert "add refused = [503] to the request (write)" in hint
     assert result.metrics.find("availability", f="read").value == 1
+
+
+@pytest.mark.thorough
+def test_the_last_writes_before_a_crash_reach_the_primary(tmp_path, patient_pair):
+    """If the standby's refusals ended them, the crash would come before any was acknowledged, and could lose none."""
+    crash = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "100ms" }]'
+    recording = run("asynchronous", tmp_path, *patient_pair, "stepwise=true", crash).recording
+    crash_ns = next(row.time for row in recording.faults if row.is_crash_start)
+    last_writes = [call for call in calls_of(recording, "write") if call.invoked.probe and call.due_ns < crash_ns][-4:]
+    assert {call.invoked.node for call in last_writes} == {"n1", "n2"}
+    assert sum(call.outcome == "ok" and call.ended_ns <= crash_ns for call in last_writes) >= 2
 
 
 @pytest.mark.conformance
