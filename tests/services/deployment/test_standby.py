@@ -65,6 +65,7 @@ def test_the_last_writes_before_a_crash_reach_the_primary(tmp_path, patient_pair
     last_writes = [call for call in calls_of(recording, "write") if call.invoked.probe and call.due_ns < crash_ns][-4:]
     assert {call.invoked.node for call in last_writes} == {"n1", "n2"}
     assert sum(call.outcome == "ok" and call.ended_ns <= crash_ns for call in last_writes) >= 2
+    assert "temporarily-unavailable" not in {call.error for call in last_writes}
 
 
 @pytest.mark.conformance
