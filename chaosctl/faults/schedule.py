@@ -163,6 +163,10 @@ class Schedule:
             if occurrence.planned is planned:
                 self._end(occurrence)
 
+    def has_effect(self, planned: PlannedFault) -> bool:
+        """Return whether a fault is active, and has affected a node or a message so far."""
+        return any(each.planned is planned and each.affected_count for each in self._active.values())
+
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
         return bool(self._active or self._without_target)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
+    FaultLengthened,
     NotRecovered,
     NotTried,
     OutsideTraffic,
@@ -57,7 +58,7 @@ def step_headings(recording: Recording) -> StepRow:
 
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
-    """Yield a row for each fault that had an effect."""
+    """Yield a row for each step that had an effect."""
     step_ends = {event.fault: event for event in events_of(recording, StepEnded)}
     if not step_ends:
         return
@@ -67,18 +68,22 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
     demand = demand_of(recording)
     ineffective = _faults_without_traffic(recording)
     unreadable_ns = _unreadable_since_ns(recording)
+    step: list[FaultPeriod] = []  # One fault, or a pair.
     for fault in demand.phases.faults:
-        step_end = step_ends.get(fault.row.name)
-        if step_end is None or fault.row.name in ineffective:
+        step.append(fault)
+        if (step_end := step_ends.get(fault.row.name)) is None:
             continue
-        calls = [call for call in demand.calls if fault.start_ns <= demand.attributed_time_ns(call) < step_end.time]
+        start_ns = step[0].start_ns
+        calls = [call for call in demand.calls if start_ns <= demand.attributed_time_ns(call) < step_end.time]
         leaders = _leaders_text(recording, fault, step_end.time)
-        yield StepRow(
-            fault=printable(fault.row.name),
-            at=f"{fault.start_ns / NS_PER_S:.1f} s",
-            effect=join_nonempty("; ", _results_text(calls) if recording.info.has_clients else "", leaders),
-            recovery=_recovery_text(step_end, fault.end_ns, unreadable_ns),
-        )
+        if fault.row.name not in ineffective:
+            yield StepRow(
+                fault=printable(fault.row.name),
+                at=f"{start_ns / NS_PER_S:.1f} s",
+                effect=join_nonempty("; ", _results_text(calls) if recording.info.has_clients else "", leaders),
+                recovery=_recovery_text(step_end, max(each.end_ns for each in step), unreadable_ns),
+            )
+        step.clear()
 
 
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
@@ -159,6 +164,9 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         yield f"Not checked: election-safety and terms-grow, which need terms. {advice}"
     for name, why in skipped_checks(recording).items():
         yield f"Not checked: {name}. {why}"
+    if lengthened := events_of(recording, FaultLengthened):
+        takeover_s, length_s = lengthened[-1].takeover_ns / NS_PER_S, lengthened[-1].length_ns / NS_PER_S
+        yield f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s."
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)

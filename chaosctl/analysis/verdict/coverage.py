@@ -25,6 +25,7 @@ from chaosctl.analysis.history.event_types.runner import (
     InboxFull,
     LimitReached,
     NoInitOk,
+    NotTried,
     PastNetwork,
     Problem,
     Ready,
@@ -171,9 +172,11 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
         yield CoverageGap("no-effect", text)
         return
 
+    not_tried = {event.fault for event in events_of(recording, NotTried)}  # The report says so.
     rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
-        rows_by_fault[row.name].append(row)
+        if not (_slows_disk(row.fault) and row.name in not_tried):
+            rows_by_fault[row.name].append(row)
     for name, rows in rows_by_fault.items():
         has_started = any(row.phase == "applied" for row in rows)
         had_effect = any(row.touched for row in rows if row.phase == "healed")

@@ -88,10 +88,8 @@ def _run_node(instructions: Instructions) -> NoReturn:
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
     output = _Output(instructions.node.name, settings.incarnation)
-    disk = SlowDisk(output.report_delayed_sync)
-    guard = Guard(
-        instructions.boundary, disk if instructions.has_disk_fault else None, output.report_connection, abort_run
-    )
+    disk = SlowDisk(instructions.disk_calls, output.report_delayed_sync)
+    guard = Guard(instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run)
     if is_first_start:
         guard.run(driver.run_once_programs)
         output.report_step("once")

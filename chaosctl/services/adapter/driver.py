@@ -280,8 +280,8 @@ class Instructions(msgspec.Struct):
     """Whether the adapter polls `System.term_led`."""
     boundary: Boundary | None = None
     """For a program of the user that the adapter starts on this machine."""
-    has_disk_fault: bool = False
-    """Whether a fault may delay syncs, for which the adapter must prepare before it starts the programs."""
+    disk_calls: frozenset[str] = frozenset()
+    """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
 
     def write(self, data_folder: Path) -> None:
         """Write the file that the adapter of the node with this data folder reads when it starts."""

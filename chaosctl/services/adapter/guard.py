@@ -30,7 +30,7 @@ import psutil
 
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.call_filter import Call, Destination, answer, filter_this_thread, next_call
-from chaosctl.services.linux.slow_disk import DISK_CALLS, SlowDisk
+from chaosctl.services.linux.slow_disk import SlowDisk
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
 from chaosctl.support.process_tree import ancestor_variables, descendants
 
@@ -99,7 +99,7 @@ class Guard:
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
         self._connects: SimpleQueue[Call] = SimpleQueue()  # Each thread of a program waits for at most one.
-        calls = set(DISK_CALLS if disk else ())
+        calls = set(disk.calls if disk else ())
         if boundary:
             self._destinations = Destinations(boundary, report)
             calls.add("connect")
@@ -139,7 +139,7 @@ class Guard:
         while True:
             if not (call := next_call(filter_fd)):
                 continue
-            if disk and call.name in DISK_CALLS:
+            if disk and call.name in disk.calls:
                 disk.answer_or_hold(filter_fd, call)
             else:  # To decide on a connection may take seconds, for which no write must wait.
                 self._connects.put(call)

@@ -6,7 +6,7 @@ as they do while the page cache serves them.
 A slow file system would need root or FUSE, and one that is frozen keeps even a killed process waiting. A call that
 `call_filter.py` holds ends with SIGKILL, and fails as soon as the holder is gone. It has not begun either, so a power
 cut loses what it would have synced. The price is that every write passes through us, because the filter cannot tell
-how a file was opened.
+how a file was opened. That would distort a run that holds syncs only for a moment, so such a run filters `SYNC_CALLS`.
 """
 
 import os
@@ -37,12 +37,14 @@ WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendfile")
 """Their first argument is the descriptor to which they write."""
 
 DISK_CALLS = frozenset((*SYNCS, *SYNC_FLAGS, *WRITES))
+SYNC_CALLS = DISK_CALLS.difference(WRITES)
 
 
 class SlowDisk:
-    """Answers the `DISK_CALLS` of one node. It calls `report_effect` for the first sync that each delay holds back."""
+    """Answers the `calls` of one node. It calls `report_effect` for the first sync that each delay holds back."""
 
-    def __init__(self, report_effect: Callable[[], None]) -> None:
+    def __init__(self, calls: frozenset[str], report_effect: Callable[[], None]) -> None:
+        self.calls = calls
         self._report_effect = report_effect
         self._delay_s = 0.0
         self._has_reported = False

@@ -9,13 +9,16 @@ Raft needs the extension *check-quorum* for the second (D. Ongaro, "Consensus: B
 section 6.2). Without it, an isolated leader keeps its claim, although it can commit nothing.
 """
 
+import math
+from collections.abc import Sequence
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import Overlap, leader_failures, overlaps_of, terms_of
-from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
+from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
@@ -25,6 +28,9 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
 """Within this time, chaosctl has asked each node again. Only then does it know that a claim has outlasted a limit."""
+
+MAX_UNEXPLAINED_OVERLAP_NS = 5 * NS_PER_S
+"""If two nodes have led for longer, and still do when their fault ends, they may never have stopped by themselves."""
 
 
 class LeaderReplaced:
@@ -70,6 +76,9 @@ class LeaderReplaced:
 class LeaderStepsDown:
     """No two nodes still claim to lead when `recovery_timeout` has passed since the fault that separated them.
 
+    Any fault counts, also a cut of one link. The default plan keeps a fault for as long as two nodes lead. If one of
+    yours ends earlier, when both have led for over 5 s, the result is unknown: only its end may have stopped them.
+
     `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
     """
 
@@ -84,8 +93,7 @@ class LeaderStepsDown:
         overlaps = overlaps_of(recording)
         faults = fault_periods(recording, end_of_run_ns(recording))
         for overlap in overlaps:
-            causes_ns = [fault.start_ns for fault in faults if fault.start_ns <= overlap.start_ns < fault.end_ns]
-            since_ns = min([overlap.start_ns, *causes_ns])
+            since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
             has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
             # A slow takeover may have used up the time, so the overlap itself must fill half of it.
             if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
@@ -101,7 +109,20 @@ class LeaderStepsDown:
             if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
                 why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
                 return untested(f"{why} {longer_recovery_advice(timeout_ns)}")
+
+        for overlap in overlaps:
+            cause = max(_causes_of(overlap, faults), key=lambda fault: fault.end_ns, default=None)
+            if cause and overlap.start_ns + MAX_UNEXPLAINED_OVERLAP_NS < cause.end_ns <= overlap.end_ns:
+                needed_s = math.ceil((overlap.start_ns - cause.start_ns + timeout_ns + POLLING_MARGIN_NS) / NS_PER_S)
+                return untested(
+                    f"{_describe(overlap)}, and both still led when {cause.row.name} ended. To see whether one steps "
+                    f"down by itself, let that fault last {needed_s} s or more, and raise `duration` to make room."
+                )
         return passed("No overlap of two leaders outlasted recovery_timeout.", overlaps=len(overlaps))
+
+
+def _causes_of(overlap: Overlap, faults: Sequence[FaultPeriod]) -> list[FaultPeriod]:
+    return [fault for fault in faults if fault.start_ns <= overlap.start_ns < fault.end_ns]
 
 
 def _describe(overlap: Overlap) -> str:

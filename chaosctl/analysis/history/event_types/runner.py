@@ -176,6 +176,7 @@ class StepEnded(RunnerEvent):
     """In a stepwise run, a fault and the wait for recovery from it are over."""
 
     fault: str
+    """Of a pair of faults, the second."""
     has_recovered: bool = False
     held_back: tuple[str, ...] = ()
     """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
@@ -187,8 +188,16 @@ class StepRepeated(RunnerEvent):
     fault: str
 
 
+class FaultLengthened(RunnerEvent):
+    """A fault that chaosctl has chosen lasts `length_ns`, because the slowest takeover so far took `takeover_ns`."""
+
+    fault: str
+    length_ns: int
+    takeover_ns: int
+
+
 class NotTried(RunnerEvent):
-    """A stepwise run skipped a fault."""
+    """A stepwise run skipped a fault, or found that one of its own choice does not apply to this system."""
 
     fault: str
     why: str

@@ -1,0 +1,60 @@
+"""Divides the faults of a `stepwise` experiment into its steps.
+
+Most steps are one fault. But many bugs need a crash at a dangerous moment, which is too short to hit by chance. So a
+crash forms a *pair* with the fault before it, if both have the same `at` and that fault creates such a moment:
+
+    partition + crash     The nodes restart while others cannot reach them.
+    slow disk + crash     The crash comes after the last writes, and before their syncs.
+    delay + crash         The crash comes after the last writes, and before their replication.
+    operator + crash      The crash comes after an administrator's action, and before the next write.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.node_faults import Crash, Disk, Operator
+from chaosctl.faults.partition import Partition
+from chaosctl.faults.plan import fault_names
+
+
+class Step(NamedTuple):
+    """What happens between two recoveries. Each of its faults has a name."""
+
+    fault: FaultTable
+    crash: Crash | None = None
+    """The second fault of a pair."""
+
+    @property
+    def faults(self) -> list[FaultTable]:
+        return [self.fault, self.crash] if self.crash else [self.fault]
+
+    @property
+    def name(self) -> str:
+        """That of its last fault, which is also the one that a report blames."""
+        return self.faults[-1].name or ""
+
+    @property
+    def holds_syncs(self) -> bool:
+        return isinstance(self.fault, Disk) and self.crash is not None
+
+
+def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
+    """Return the steps in the order of the file."""
+    steps: list[Step] = []
+    for fault, name in zip(faults, fault_names(faults), strict=True):
+        named = fault.model_copy(update={"name": name})
+        if steps and not steps[-1].crash and isinstance(named, Crash) and _form_pair(steps[-1].fault, named):
+            steps[-1] = Step(steps[-1].fault, named)
+        else:
+            steps.append(Step(named))
+    return steps
+
+
+def _form_pair(first: FaultTable, crash: Crash) -> bool:
+    if first.at != crash.at or first.when or crash.when or not first.length():
+        return False
+    if isinstance(first, Partition):
+        return not (first.is_failover() or crash.is_failover())
+    return isinstance(first, Delay | Operator) or (isinstance(first, Disk) and first.mode == "slow")
