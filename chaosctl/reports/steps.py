@@ -168,10 +168,10 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         takeover_s, length_s = lengthened[-1].takeover_ns / NS_PER_S, lengthened[-1].length_ns / NS_PER_S
         yield f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s."
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
-    for event in events_of(recording, NotTried):
-        faults_by_reason[event.why].append(event.fault)
     for name in _faults_without_traffic(recording):
         faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
+    for event in events_of(recording, NotTried):
+        faults_by_reason[event.why].append(event.fault)
     for why, faults in faults_by_reason.items():
         yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
 

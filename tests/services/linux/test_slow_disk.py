@@ -17,11 +17,11 @@ STALLED_DISK = """
 import os, queue, signal, subprocess, sys, time
 from pathlib import Path
 from chaosctl.services.adapter.guard import Guard
-from chaosctl.services.linux.slow_disk import SlowDisk
+from chaosctl.services.linux.slow_disk import DISK_CALLS, SlowDisk
 from chaosctl.support.process_tree import signal_tree
 
 effects = queue.SimpleQueue()
-disk = SlowDisk(lambda: effects.put(None))
+disk = SlowDisk(DISK_CALLS, lambda: effects.put(None))
 guard = Guard(None, disk, print, sys.exit)
 
 def start(code, delay_s=3600):
