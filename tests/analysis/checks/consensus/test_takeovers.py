@@ -3,15 +3,17 @@
 import pytest
 
 from chaosctl.analysis.history.leadership import overlaps_of
-from tests.analysis.checks.recording_builder import MS, RecordingBuilder
+from tests.analysis.checks.recording_builder import END_MS, MS, RecordingBuilder
 
 LEADS = f"became_leader term=0 within_ns={100 * MS}"
 QUITS = f"stepped_down term=0 within_ns={100 * MS}"
 
 
-def polled(events, until_ms, kind="partition", nodes=3, until="takeover"):
+def polled(events, until_ms, kind="partition", nodes=3, until="takeover", timeout_ms=4000):
     info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_terms": False}
-    run = RecordingBuilder(f"@0 n1 {LEADS}; {events}", nodes, recovery_timeout_ns=4000 * MS, **info)
+    if until_ms > END_MS:
+        info["end_ns"] = (until_ms + 1000) * MS
+    run = RecordingBuilder(f"@0 n1 {LEADS}; {events}", nodes, recovery_timeout_ns=timeout_ms * MS, **info)
     return run.fault(1000, until_ms, kind=kind, targets=["n1"], keys={"until": until})
 
 
@@ -59,6 +61,22 @@ def test_only_the_repetition_of_a_missed_takeover_counts(later, verdict):
 )
 def test_only_a_claim_that_outlasts_the_timeout_fails(run, verdict):
     assert run.check("leader-steps-down").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("quits_ms", "heals_ms", "verdict"),
+    [
+        (7300, 7100, "unknown"),
+        (7300, 6900, "pass"),  # A lease may overlap for 5 s.
+        (20_000, 25_000, "pass"),  # It stepped down by itself.
+        (33_200, 33_000, "fail"),  # The length that the advice names.
+    ],
+)
+def test_a_fault_that_ends_while_two_lead_proves_nothing(quits_ms, heals_ms, verdict):
+    run = polled(f"@2000 n2 {LEADS}; @{quits_ms} n1 {QUITS}", heals_ms, until=None, timeout_ms=30_000)
+    result = run.check("leader-steps-down")
+    assert result.result == verdict
+    assert ("let that fault last 32 s" in result.why) == (verdict == "unknown")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,172 @@
+"""The default plan widens a dangerous moment, cuts single links, and fits its faults to the system's timers.
+
+The service is planted_moments.py. To save time, most tests run only some steps of its default plan.
+"""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.cli.running import run_one
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.values import toml_text
+from chaosctl.faults import FAULTS
+from chaosctl.reports.steps import step_rows, untested_notes
+from chaosctl.runner.planning import load_plan
+from chaosctl.services.experiment.step import steps_of
+from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.support.units import NS_PER_S
+from tests.conftest import ends_as, fails_given_time, skip_at_end
+
+PROGRAM = Path(__file__).with_name("planted_moments.py")
+STORE = """
+operations.read = { get = "/{key}", missing = 404, refused = [503] }
+operations.write = { put = "/{key}", body = "{value}", refused = [503] }
+"""
+ELECTION = 'leader = { get = "/", success = { leads = true } }'
+ONLY_CRASHES = ("system.nodes=1", "duration=3.8s")
+"""Leaves time for the crash of all nodes and the two power cuts."""
+
+
+def plan(keys, bug, *overrides):
+    Path("planted.toml").write_text(f"""[system.service]
+start = ["{sys.executable}", "{PROGRAM}", "{{name}}", "{{listen:80}}", "{{peers:80}}", "{{data}}", "{bug}"]
+ready = "http://{{listen:80}}/"
+{keys}""")
+    return load_plan(Path("planted.toml"), seed=1, overrides=overrides, simulate=False)
+
+
+def run(keys, bug, *overrides):
+    return run_one(plan(keys, bug, *overrides), Path("results"), simulate=False)
+
+
+def run_steps(keys, bug, names, *overrides):
+    """Run these steps of the default plan, one right after the other."""
+    steps = {step.name: step for step in steps_of(plan(keys, bug, *overrides).experiment.faults)}
+    faults = [
+        as_written(fault) | {"at": f"{1000 + number}ms"}
+        for number, name in enumerate(names)
+        for fault in steps[name].faults
+    ]
+    settings = ("stepwise=true", "generated.drawn_faults=true", "duration=1.1s", "grace=0s")
+    return run(keys, bug, f"faults={toml_text(faults)}", *settings, *overrides)
+
+
+def notes_of(finished):
+    return " ".join(untested_notes(finished.recording))
+
+
+def run_with_power_cuts(bug):
+    finished = run(STORE, bug, *ONLY_CRASHES)
+    if not can_filter() or "Not tried: power-cut" in notes_of(finished):
+        pytest.skip("this machine cannot hold a sync, or cut the power of a disk")
+    return finished
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "bug",
+    [
+        pytest.param("answers-before-sync", marks=pytest.mark.thorough),
+        pytest.param("shows-before-sync", marks=pytest.mark.conformance),
+    ],
+)
+def test_a_write_that_is_seen_before_its_sync_is_lost(bug):
+    verdict = run_with_power_cuts(bug).verdict
+    assert verdict.checks["linearizable"].result == "fail" or skip_at_end(verdict.disturbance)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_a_store_that_syncs_first_passes_the_hold():
+    finished = run_with_power_cuts("none")
+    assert ends_as(finished.verdict, "pass"), finished.verdict.why
+    assert "hold-syncs" not in notes_of(finished)
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_hold_that_meets_no_sync_is_not_tried_and_casts_no_doubt():
+    """The store keeps its log outside {data}, so no power cut loses it."""
+    start = [sys.executable, str(PROGRAM), "n1", "{listen:80}", "", str(Path.cwd()), "never-syncs"]
+    finished = run(STORE, "never-syncs", *ONLY_CRASHES, f"system.service.start={toml_text(start)}")
+    assert ends_as(finished.verdict, "pass"), finished.verdict.why
+    assert "hold-syncs" in notes_of(finished)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
+    for module in ("adapter.instructions", "deployment.steps", "deployment.subject"):
+        monkeypatch.setattr(f"chaosctl.services.{module}.can_filter", lambda: False)
+    finished = run(STORE, "none", *ONLY_CRASHES)
+    assert ends_as(finished.verdict, "pass"), finished.verdict.why
+    assert "Not tried: hold-syncs (to hold syncs, chaosctl needs seccomp" in notes_of(finished)
+    assert [row.fault for row in step_rows(finished.recording)][-1].endswith("power-cut-before-sync")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("bug", "result"),
+    [
+        pytest.param("answers-before-copy", "fail", marks=pytest.mark.thorough),
+        pytest.param("none", "pass", marks=pytest.mark.conformance),
+    ],
+)
+def test_a_write_that_is_acknowledged_before_its_copy_is_missed(bug, result):
+    verdict = run_steps(STORE, bug, ["crash-n1-unheard"], "system.nodes=2", "workload.rate=30").verdict
+    assert verdict.checks["linearizable"].result == result or skip_at_end(verdict.disturbance)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize("bug", ["counts-who-it-hears", "none"])
+def test_a_cut_link_lasts_until_one_of_two_leaders_steps_down(bug):
+    finished = run_steps(ELECTION, bug, ["cut-leader-link-1", "cut-leader-link-2"], "recovery_timeout=6s")
+    assert fails_given_time("leader-steps-down", finished.recording) == (bug != "none")
+    if bug == "none":
+        cuts = [fault.row.targets for fault in Phases.of(finished.recording).faults]
+        assert cuts == [["n1", "n2"], ["n1", "n3"]] or skip_at_end(finished.verdict.disturbance)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_later_faults_outlast_a_slow_takeover_and_quick_restarts_stay_quick():
+    finished = run_steps(ELECTION, "slow", ["pause-leader", "isolate-follower", "restart-follower"])
+    _, isolation, restart = (fault.end_ns - fault.start_ns for fault in Phases.of(finished.recording).faults)
+    assert restart < 3.6 * NS_PER_S < isolation
+    assert "so chaosctl made later faults last up to" in notes_of(finished)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_each_kind_of_fault_is_tried_or_listed():
+    finished = run(STORE, "none", *ONLY_CRASHES)
+    tried = {row.kind for row in finished.recording.faults}
+    only_for_others = {"stall", "disconnect", "status", "command"}
+    assert not [kind for kind in FAULTS.keys() - tried - only_for_others if kind not in notes_of(finished)]
+
+
+@pytest.mark.parametrize(
+    ("keys", "override", "present", "absent"),
+    [
+        (STORE, "system.nodes=3", {"cut-n1-and-n2", "cut-n1-to-n3", "crash-n1-unheard", "hold-syncs"}, set()),
+        (STORE, "expect.promise=no-fsync", {"crash-n1-unheard"}, {"hold-syncs", "power-cut-before-sync"}),
+        (STORE, "expect.promise=no-durability", {"cut-n1-and-n2"}, {"hold-syncs", "hold-messages-of-n1"}),
+        (STORE + ELECTION, "system.nodes=5", {"cut-leader-link-4", "crash-leader-unheard"}, {"crash-n1-unheard"}),
+        (STORE + ELECTION, "system.nodes=2", {"cut-all-to-leader"}, {"cut-leader-link-1"}),
+        (STORE + ELECTION, "expect.promise=no-failover", {"cut-n1-and-n2"}, {"isolate-leader"}),
+        (ELECTION, "system.nodes=3", {"cut-leader-link-2", "restart-follower"}, {"cut-leader-link-3", "hold-syncs"}),
+    ],
+)
+def test_the_plan_fits_the_cluster_and_its_promises(keys, override, present, absent):
+    names = {fault.name for fault in plan(keys, "none", override).experiment.faults}
+    assert present <= names
+    assert not absent & names
+
+
+@pytest.mark.parametrize(("override", "hooks_writes"), [("stepwise=true", False), ("stepwise=false", True)])
+def test_a_hold_before_a_crash_does_not_slow_every_write(override, hooks_writes):
+    assert plan(STORE, "none", override).experiment.has_lasting_disk_fault == hooks_writes
