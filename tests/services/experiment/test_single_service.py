@@ -135,11 +135,11 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
 @pytest.mark.parametrize(
     ("top_level", "kinds"),
     [
-        ("", "reset delay partition half-open pause keep lose-unsynced"),
-        ("system.nodes = 2", "reset delay partition half-open pause keep lose-unsynced"),
-        ("system.nodes = 25", "reset delay partition half-open pause keep lose-unsynced"),
-        ('network.loss = "1%"', "reset delay partition pause keep lose-unsynced"),
-        ("system.nodes = 1", "pause keep lose-unsynced"),
+        ("", "reset delay partition half-open pause keep disk lose-unsynced"),
+        ("system.nodes = 2", "reset delay partition half-open pause keep disk lose-unsynced"),
+        ("system.nodes = 25", "reset delay partition half-open pause keep disk lose-unsynced"),
+        ('network.loss = "1%"', "reset delay partition pause keep disk lose-unsynced"),
+        ("system.nodes = 1", "pause keep disk lose-unsynced"),
         ('expect.promise = "no-fsync"', "reset delay partition half-open pause keep"),
         ('expect.promise = ["eventual", "no-durability"]', "reset delay partition half-open pause"),
         ('duration = "3s"', "keep lose-unsynced"),
@@ -149,7 +149,7 @@ def test_a_file_without_faults_gets_those_that_apply(top_level, kinds):
     experiment = load(service_file(top_level=top_level, duration=None), catalogue())
     # A crash is listed by what it does to the disk: "keep" or "lose-unsynced".
     assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
-    assert experiment.duration < 40
+    assert experiment.duration < 45
     assert_survives_a_dump(experiment)
 
 
