@@ -82,6 +82,8 @@ class Need(Enum):
     """Nodes that chaosctl has started."""
     DATA_FOLDER = auto()
     """Data in a folder that chaosctl has made."""
+    FILES = auto()
+    """Files that a real program has written, and must read again."""
     SYNCS = auto()
     """Syncs to the disk that chaosctl sees."""
     SIGNALS = auto()

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any, Literal, Protocol
 
 from chaosctl.faults.network.effect import Effect
-from chaosctl.node.host import ArmedPoint
+from chaosctl.node.host import ArmedPoint, FileDamage
 from chaosctl.node.messages import Message
 
 DiskAfterCrash = Literal["keep", "lose-unsynced", "lose-tail", "wipe"]
@@ -62,6 +62,9 @@ class Control(Protocol):
 
     def cut_power(self, node: str) -> None:
         """Discard the unsynced writes of a killed node."""
+
+    def damage_file(self, node: str, damage: FileDamage) -> None:
+        """Damage a file of a service before its next start, unless more than a minority would then be damaged."""
 
     def restart(self, node: str, disk: DiskAfterCrash = "keep", lost: int = 1) -> None:
         """Start a killed node as soon as it has exited. With "lose-tail", its disk forgets the last `lost` syncs."""

@@ -5,13 +5,13 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `a
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
 For any other system, validation rejects such a fault, because its `requirements` have `Need.PATTERN`.
-A service can have a slow disk too, because its adapter takes that message.
+A service can have disk faults too, because its adapter takes that message.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
 
 from collections.abc import Collection, Iterator
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, Self, cast, get_args
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
 
@@ -29,7 +29,7 @@ from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.faults.wording import LifelineNotes, Names, is_or_are, name_nodes
 from chaosctl.node import messages
-from chaosctl.node.host import MAX_LOST_SYNCS
+from chaosctl.node.host import MAX_LOST_SYNCS, Damage, FileDamage
 from chaosctl.node.pattern import MESSAGE_BROKER, node_of
 from chaosctl.support.text import plural
 from chaosctl.support.units import to_ns
@@ -89,9 +89,13 @@ class Crash(NodeFault):
     until: Literal["takeover"] | None = None
     """Keeps the leader down until another node takes over, and then for `duration`. This needs `stepwise` and
     `target = "leader"`."""
-    disk: DiskAfterCrash = "keep"
+    disk: Literal[DiskAfterCrash, Damage] = "keep"
     """What the node's disk loses: unsynced writes (`lose-unsynced`), also the last synced ones (`lose-tail`), or
-    everything (`wipe`). With `keep`, only a pattern loses its unsynced writes."""
+    everything (`wipe`). With `keep`, only a pattern loses its unsynced writes. `truncate`, `flip` and `remove` damage
+    one file of a service."""
+    file: str = Field("*", min_length=1)
+    """With `truncate`, `flip` or `remove`: a pattern such as `*.wal` for the file in `{data}`, at any depth. The seed
+    chooses among the files that match."""
     lost: int = Field(1, ge=1, le=MAX_LOST_SYNCS)
     """With `lose-tail`: how many syncs are lost."""
     signal: Literal["KILL", "TERM"] = "KILL"
@@ -107,12 +111,26 @@ class Crash(NodeFault):
             raise ValueError("torn-tail is not supported: a sync is kept or lost as a whole. Use lose-tail.")
         return disk
 
+    @field_validator("file")
+    @classmethod
+    def _refuse_other_folders(cls, file: str) -> str:
+        if file.startswith(("/", "{", "./")) or ".." in file.split("/"):
+            raise ValueError('must be a pattern inside {data}, without that folder, such as "*.wal" or "db/log".')
+        return file
+
+    @property
+    def damage(self) -> Damage | None:
+        """What it does to one file, if anything."""
+        return cast("Damage", self.disk) if self.disk in get_args(Damage) else None
+
     def is_failover(self) -> bool:
         return self.until == TAKEOVER
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
         yield from takeover_contradictions(self)
+        if "file" in self.model_fields_set and not self.damage:
+            yield Contradiction("file", 'needs disk = "truncate", "flip" or "remove".')
         if self.restart_after and self.until:
             yield Contradiction("restart_after", BESIDE_TAKEOVER)
         if self.restart_after and self.duration:
@@ -128,6 +146,8 @@ class Crash(NodeFault):
         yield from super().requirements()
         if self.disk == "lose-tail":
             yield Requirement("disk", Need.PATTERN)
+        if self.damage:
+            yield Requirement("disk", Need.FILES)
         if self.disk != "keep":
             yield Requirement("disk", Need.DATA_FOLDER)
         if self.disk == POWER_CUT:
@@ -157,8 +177,13 @@ class Crash(NodeFault):
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         grace_s = self.kill_after if self.signal == "TERM" else 0.0
         lost_syncs = self.lost if self.disk == "lose-tail" else 0
+        disk = "keep" if self.damage else cast("DiskAfterCrash", self.disk)
         for node in occurrence.targets:
-            nodes.crash(node, occurrence, self.disk, lost_syncs, grace_s)
+            nodes.crash(node, occurrence, disk, lost_syncs, grace_s)
+            if self.damage:
+                seed = nodes.control.random.getrandbits(32)
+                nodes.control.damage_file(node, FileDamage(occurrence.number, self.damage, self.file, seed))
+                occurrence.affected.add(node)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -342,9 +367,11 @@ class Disk(NodeFault):
 
     Choose one `mode`:
 
-    - `slow`: each sync takes longer, by the time in `sync`. This works on patterns and services.
-    - `fsync-error`: a sync fails and kills the node, which starts again when the fault ends. Only patterns have it.
-    - `full`: the disk has no space left. Only patterns have it.
+    - `slow`: each sync takes longer, by the time in `sync`.
+    - `fsync-error`: syncs fail. A service gets EIO for its files in `{data}`.
+    - `full`: the disk has no space left. A service gets ENOSPC when it writes to those files.
+
+    A pattern exits at such an error, and a service may. The node then starts again when the fault ends.
 
     `full` can also target the database server that a pattern runs for a node, such as `n2-db`. That needs root.
     """
@@ -372,8 +399,6 @@ class Disk(NodeFault):
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
         yield Requirement("kind", Need.SYNCS)
-        if self.mode != "slow":
-            yield Requirement("mode", Need.PATTERN, 'Use "slow".')
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         for word, word_path in words_with_paths(self.target, (*path, "target")):

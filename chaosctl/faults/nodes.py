@@ -61,6 +61,8 @@ class Nodes:
             self._pauses.pop(node, None)
         if disk == "lose-unsynced":
             self.control.cut_power(node)
+            if self.control.has_adapters:  # The page cache outlives a program that has exited at a disk error.
+                occurrence.affected.add(node)
         self._crashes[node].append(occurrence)
 
         damage = self._damage[node]
@@ -135,7 +137,7 @@ class Nodes:
         if node in self.control.live() and not self._pauses[node]:
             self._send_impairment(node, occurrence, message)
 
-    def sync_delayed(self, node: str) -> None:
+    def disk_affected(self, node: str) -> None:
         """Count a node as affected by the disk fault that is in force."""
         if impairments := self._impairments[node, Disk]:
             impairments[-1].occurrence.affected.add(node)
@@ -173,7 +175,7 @@ class Nodes:
                 self._send_impairment(node, latest.occurrence, message)
 
     def _send_impairment(self, node: str, occurrence: Occurrence, message: Message) -> None:
-        if not self.control.has_adapters:  # A real program may never sync, so only `sync_delayed` shows an effect.
+        if not self.control.has_adapters:  # A real program may never sync, so only `disk_affected` shows an effect.
             occurrence.affected.add(node)
         self.control.send_control(node, message)
 

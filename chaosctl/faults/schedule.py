@@ -108,9 +108,9 @@ class Schedule:
         """Report that a node has started and can receive messages."""
         self._nodes.node_started(node)
 
-    def saw_delayed_sync(self, node: str) -> None:
-        """Report that a real program waits for its slow disk."""
-        self._nodes.sync_delayed(node)
+    def saw_disk_effect(self, node: str) -> None:
+        """Report that a disk fault has delayed or failed a call of a real program."""
+        self._nodes.disk_affected(node)
 
     def end_load(self, *, is_early: bool = False) -> None:
         """End all active faults, latest first, and log those that never happened. Further calls do nothing.

@@ -14,6 +14,7 @@ import re
 from collections.abc import Iterator
 
 from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.event_types.runner import Exited
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
@@ -147,6 +148,8 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
 def _weaker_promise(recording: Recording, failed: dict[str, CheckResult]) -> Iterator[str]:
     """Suggest the first promise that would excuse a failed check, if it fits the workload and is not yet declared."""
     info = recording.info
+    if damaged_nodes(recording):  # A weaker promise would hide what the damage has shown.
+        return
     fitting = (_fitting_promise(recording, name, check) for name, check in failed.items())
     promise = next(filter(None, fitting), None)
     if promise in promises_for(info.workload) and promise not in info.promises:

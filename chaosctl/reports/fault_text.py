@@ -9,13 +9,14 @@ Each kind of fault words its own `clause`. This module adds what all share, such
 
 from collections.abc import Sequence
 
+from chaosctl.analysis.history.event_types.runner import FileDamaged
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
 from chaosctl.reports.formatting import time_text
-from chaosctl.support.text import printable
+from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
 
@@ -38,6 +39,16 @@ def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
         return f'fault "{row.name}" starts, but affects nothing'
     link = printable(row.fault.link_phrase(row, Names(all_nodes)))
     return f'fault "{row.name}" starts, but hits no message{link}'
+
+
+def describe_damage(event: FileDamaged) -> str:
+    """Return a clause such as "n2's file log is cut to 120 bytes"."""
+    what = {
+        "truncate": f"is cut to {event.offset} {plural(event.offset, 'byte')}",
+        "flip": f"has a bit flipped at offset {event.offset}",
+        "remove": "is removed",
+    }[event.how]
+    return printable(f"{event.node}'s file {event.file} {what}")
 
 
 def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], run_end_ns: int) -> str:

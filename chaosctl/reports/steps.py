@@ -13,9 +13,13 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
+    Exited,
     FaultLengthened,
+    FileDamaged,
+    NoFileDamaged,
     NotRecovered,
     NotTried,
     OutsideTraffic,
@@ -27,10 +31,14 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.decide import skipped_checks
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.reports.fault_text import describe_damage
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
@@ -51,6 +59,9 @@ CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
 "refused" is a proper answer that says no, by a rule of the application. "late" is an answer after the timeout. A
 "failed" operation had no effect, and of an "indeterminate" one the client cannot know that.
 """
+
+
+MAX_LISTED_DAMAGES = 3
 
 
 def step_headings(recording: Recording) -> StepRow:
@@ -159,6 +170,8 @@ def _client_result(call: Call) -> str:
 def untested_notes(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults, operations or traffic were left out."""
     yield from _load_notes(recording)
+    yield from map(printable, _damage_notes(recording))
+    yield from map(printable, _sync_error_notes(recording))
     if not recording.info.has_terms:
         advice = 'If the leader tells its term, add answer = "term" to `leader`.'
         yield f"Not checked: election-safety and terms-grow, which need terms. {advice}"
@@ -183,6 +196,45 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         for operation in steps[0].held_back:
             note = f"Not tried: {operation} during faults. Availability there is that of the other operations."
             yield printable(note)
+
+
+def _damage_notes(recording: Recording) -> Iterator[str]:
+    """Yield which files were damaged, and whether their nodes served afterwards, which they need not."""
+    for node in sorted(damaged_nodes(recording)):
+        damages = [event for event in events_of(recording, FileDamaged) if event.node == node]
+        text = f"Damaged: {'; '.join(map(describe_damage, damages[:MAX_LISTED_DAMAGES]))}"
+        text += f"; and {len(damages) - MAX_LISTED_DAMAGES} more." if len(damages) > MAX_LISTED_DAMAGES else "."
+        if not recording.complete:
+            yield text
+        elif node in nodes_that_stayed_down(recording):
+            exits = [each for each in events_of(recording, Exited) if each.node == node and each.time > damages[0].time]
+            cause = next((f": {each.error}" for each in reversed(exits) if each.error), ".")
+            yield f"{text} {node} stayed down, which is allowed{cause}"
+        elif failed := failed_final_reads(recording, node):
+            yield f"{text} {node} did not serve every final read, which is allowed ({error_text(failed[-1])})."
+        else:
+            yield f"{text} {node} was up at the end."
+    spared = {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}
+    if spared:
+        yield f"Not tried: damage to a file of {', '.join(sorted(spared))} (only a minority may be damaged in a run)."
+
+
+def _sync_error_notes(recording: Recording) -> Iterator[str]:
+    """Yield a note if no power cut could show that a real program has ignored a failed sync."""
+    faults = [] if recording.info.pattern else Phases.of(recording).faults
+    errors = [each for each in faults if isinstance(each.row.fault, Disk) and each.row.fault.mode == "fsync-error"]
+    cuts = [each for each in faults if isinstance(each.row.fault, Crash) and each.row.fault.disk == POWER_CUT]
+    is_tried = any(
+        error.start_ns <= cut.start_ns <= error.end_ns and set(error.row.targets) & set(cut.row.targets)
+        for error in errors
+        for cut in cuts
+    )
+    if errors and not is_tried:
+        yield (
+            f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
+            f'Add a crash with disk = "{POWER_CUT}" and the same `target`'
+            + (" and `at`." if recording.info.is_stepwise else ", before that fault ends.")
+        )
 
 
 def _load_notes(recording: Recording) -> Iterator[str]:

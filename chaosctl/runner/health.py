@@ -92,9 +92,19 @@ class Successes(msgspec.Struct):
 
 
 class Health:
-    """The state of every route. A node that `is_removed` from its cluster need not serve."""
+    """The state of every route.
 
-    def __init__(self, workload: Workload, serving: Serving, is_removed: Callable[[str], bool]) -> None:
+    A node that `is_removed` from its cluster need not serve, and others are read in its place. One that `is_damaged`
+    need not serve either, but the final reads still ask it, because its answers must be right.
+    """
+
+    def __init__(
+        self,
+        workload: Workload,
+        serving: Serving,
+        is_removed: Callable[[str], bool],
+        is_damaged: Callable[[str], bool] = lambda _node: False,
+    ) -> None:
         self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
         self.is_probing = False
         """The `Prober` sets this while it sends probes."""
@@ -103,6 +113,7 @@ class Health:
         self._workload = workload
         self._serving = serving
         self._is_removed = is_removed
+        self._is_damaged = is_damaged
         self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
         self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
         self._failing_since_ns: dict[tuple[Route, Key], int] = {}  # The first failure after the last answer.
@@ -182,7 +193,7 @@ class Health:
 
     def must_serve(self, route: Route) -> bool:
         """Return whether to wait for a route: its kind can be expected, and no leader serves it instead."""
-        if self._is_removed(route.node):
+        if self._is_removed(route.node) or self._is_damaged(route.node):
             return False
         is_promised = self._serving != Serving.AS_BEFORE and self.routes[route].error_name != "not-supported"
         if is_promised and self._serving == Serving.EVERY_NODE:

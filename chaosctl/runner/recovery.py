@@ -142,7 +142,8 @@ class Recovery:
 
     def describe_missing(self) -> str:
         """Return what a start or a recovery still waits for, such as "n3 to serve write"."""
-        if starting := [name for name, member in self.members.by_name.items() if member.state != "up"]:
+        awaited = (each for each in self.members.by_name.values() if not each.is_damaged or each.is_about_to_be_ready)
+        if starting := [member.name for member in awaited if member.state != "up"]:
             return f"{abbreviate(starting)} to start"
         routes = self.health.unproven_routes()
         nodes, kinds = sorted({route.node for route in routes}), sorted({route.kind for route in routes})
@@ -247,9 +248,10 @@ class Recovery:
     async def read_finally(self, timeout_ns: int) -> list[UnservedOperation]:
         """Send the final reads, and repeat those that get no answer.
 
-        Each answer starts the timeout again, so a slow system with much data can finish.
+        Each answer starts the timeout again, so a slow system with much data can finish. A node with a damaged file
+        gets the same time if it is up, but is not blamed if it does not answer.
         """
-        pending = self.workload.final()
+        pending = self._without_nodes(self.workload.final(), self.members.may_stay_down)
         pauses = backoff()
         deadline_ns = self.clock.now_ns() + timeout_ns
         while pending:
@@ -259,14 +261,18 @@ class Recovery:
             answers_before = self.clients.tally.final_answers + len(extra_reads)
             self.clients.send_final_reads(reads + extra_reads)
             await self.clients.finish_all(next(pauses))
-            pending = self.clients.final_reads.unanswered
+            pending = self._without_nodes(self.clients.final_reads.unanswered, self.members.may_stay_down)
             if self.clients.tally.final_answers > answers_before:
                 deadline_ns = self.clock.now_ns() + timeout_ns
                 pauses = backoff()
             elif self.clock.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
                 break
 
-        return self._describe_unanswered(pending)
+        return self._describe_unanswered(self._without_nodes(pending, self.members.is_damaged))
+
+    @staticmethod
+    def _without_nodes(reads: list[Invocation], is_left_out: Callable[[str], bool]) -> list[Invocation]:
+        return [read for read in reads if not (read.node and is_left_out(read.node))]
 
     def _describe_unanswered(self, final_reads: list[Invocation]) -> list[UnservedOperation]:
         """Return how these reads fail. Leave out operations on locks, which a healthy system may refuse for ever."""
@@ -289,7 +295,7 @@ class Recovery:
         rejected = next((read for read in reads if self.health.is_leader_unknown(self._route_of(read))), None)
         if rejected is None:
             return []
-        asked = {read.node for read in reads}
+        asked = {read.node for read in reads} | set(filter(self.members.may_stay_down, self.workload.nodes))
         return [replace(rejected, node=node) for node in self.workload.nodes if node not in asked]
 
     def _fails_permanently(self, read: Invocation) -> bool:

@@ -278,6 +278,7 @@ EFFECTS = [
 
 ONLY_FOR_PROGRAMS = [
     *effects("faults[0].signal=TERM", "faults[0].kill_after=1s", "faults[0].until=takeover", given=(CRASH,)),
+    *effects("faults[0].disk=flip", "faults[0].file=log", given=(CRASH,)),
     *of_fault('kind = "pause", target = "leader"', "until=takeover"),
     *effects("faults[0].until=takeover", given=(SPLIT,)),
     *of_fault('kind = "loss", when.message = "read"', "when.with_id=true"),

@@ -224,7 +224,7 @@ def test_a_slow_disk_affects_a_real_program_only_if_it_syncs(syncs):
     )
     run.control.has_adapters = True
     if syncs:
-        run.control.call_at(2_500_000_000, lambda: run.schedule.saw_delayed_sync("n1"))
+        run.control.call_at(2_500_000_000, lambda: run.schedule.saw_disk_effect("n1"))
     run.end()
     assert {row.name: row.touched for row in run.rows if row.phase == "healed"} == {"long": 0, "short": syncs}
     assert control_messages(run) == [Disk(slow=9), Disk(slow=1), Disk(slow=9), Disk(heal=True)]

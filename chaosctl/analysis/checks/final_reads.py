@@ -2,12 +2,13 @@
 
 The final reads of a set or a counter must show all acknowledged updates. A node that answers no final read is *unread*.
 It may be down and have the only copy of an update that it acknowledged, so the checks do not require that update on
-other nodes.
+other nodes. A node with a damaged file is never unread, because the others must do without it.
 
 A history that another tool recorded may neither list its nodes nor mark final reads.
 """
 
 from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, overdue
 
@@ -57,7 +58,7 @@ def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
     """Return the nodes that were asked for a final read and answered none. If no node was asked, all should answer."""
     asked_nodes = {row.node for row in recording.operations if row.final}
     expected_nodes = asked_nodes or set(recording.info.nodes)
-    return expected_nodes - {read.last.node for read in finals}
+    return expected_nodes - {read.last.node for read in finals} - damaged_nodes(recording)
 
 
 def why_unread(unread: set[str]) -> str:

@@ -22,8 +22,10 @@ from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.runner import (
     CommandFailed,
     Exited,
+    FileDamaged,
     InboxFull,
     LimitReached,
+    NoFileDamaged,
     NoInitOk,
     NotTried,
     PastNetwork,
@@ -68,6 +70,17 @@ START_ADVICE = {
     "it follows": "Let that fault end earlier, or raise duration",
 }
 """How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write it."""
+
+
+MISSED_CALLS = {
+    "slow": "chaosctl saw no sync of its target meanwhile. "
+    "Let it last longer, send writes, or check that the program syncs its data",
+    "fsync-error": "its target synced no file in {data} meanwhile. "
+    "Let it last longer, send writes, or check that the program keeps its data there, and syncs it",
+    "full": "its target wrote to no file in {data} meanwhile. "
+    "Let it last longer, send writes, or check that the program keeps its data there",
+}
+"""Why a disk fault had no effect, and what to do, by its mode."""
 
 
 class CoverageGap(NamedTuple):
@@ -165,8 +178,10 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
-    slow_disks = {row.name for row in recording.faults if row.phase == "applied" and _slows_disk(row.fault)}
-    if not recording.info.sees_messages and any_applied and not any_effect and not slow_disks:
+    disk_faults = {
+        row.name for row in recording.faults if row.phase == "applied" and _is_for_calls(recording, row.fault)
+    }
+    if not recording.info.sees_messages and any_applied and not any_effect and not disk_faults:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
@@ -175,7 +190,7 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     not_tried = {event.fault for event in events_of(recording, NotTried)}  # The report says so.
     rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
-        if not (_slows_disk(row.fault) and row.name in not_tried):
+        if not (isinstance(row.fault, Disk) and row.name in not_tried):
             rows_by_fault[row.name].append(row)
     for name, rows in rows_by_fault.items():
         has_started = any(row.phase == "applied" for row in rows)
@@ -185,18 +200,39 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
             text = f'Fault "{name}" did not start: {why}.' + (f" {advice}." if recording.complete else "")
             yield CoverageGap(f"not-started/{name}", text)
-        elif not had_effect and name in slow_disks:
-            advice = "Let it last longer, send writes, or check that the program syncs its data"
-            text = f'Fault "{name}" had no effect: chaosctl saw no sync of its target meanwhile. {advice}.'
-            yield CoverageGap(f"no-effect/{name}", text)
+        elif why := _why_no_damage(recording, rows):
+            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" damaged no file{why}.')
+        elif not had_effect and isinstance(disk := rows[0].fault, Disk) and name in disk_faults:
+            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" had no effect: {MISSED_CALLS[disk.mode]}.')
         elif not had_effect and not _is_excused_from_effect(recording, rows):
             advice = rows[-1].why or rows[0].fault.advice_for_effect()
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
 
 
-def _slows_disk(fault: Fault) -> bool:
-    return isinstance(fault, Disk) and fault.mode == "slow"
+def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
+    """Return the rest of a sentence with advice, if a crash was to damage a file and has never done so."""
+    fault, occurrences = rows[0].fault, {row.occurrence for row in rows}
+    if not (isinstance(fault, Crash) and fault.damage):
+        return ""
+    if any(event.occurrence in occurrences for event in events_of(recording, FileDamaged)):
+        return ""
+    spared = next((event for event in events_of(recording, NoFileDamaged) if event.occurrence in occurrences), None)
+    if spared is None:
+        return ", because its node did not start again"
+    if spared.reason == "no-minority":
+        return (
+            f": with {spared.node}, more than a minority of the nodes would have been damaged in this run. "
+            "Name the same node in each `target`, or add nodes"
+        )
+    if fault.file != "*":
+        return f': no file of {spared.node} that matches "{fault.file}" had data. Correct `file`, or crash it later'
+    return f": {spared.node} had stored nothing in {{data}}. Let the program keep its files there, or crash it later"
+
+
+def _is_for_calls(recording: Recording, fault: Fault) -> bool:
+    """Return whether a fault has an effect only if its target uses the disk."""
+    return isinstance(fault, Disk) and (fault.mode == "slow" or not recording.info.pattern)
 
 
 def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:

@@ -24,6 +24,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.analysis.history.events import events_of
@@ -90,7 +91,8 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
         return as_suspected(result, reason)
 
-    down_nodes = nodes_down_at(recording, checked_at_ns).intersection(finding.waits_for) | _servers_down(recording)
+    needed_nodes = set(finding.waits_for) - damaged_nodes(recording, checked_at_ns)
+    down_nodes = nodes_down_at(recording, checked_at_ns) & needed_nodes | _servers_down(recording)
     if down_nodes:
         # Once the nodes are back, the system must recover and do what is overdue. These two times run in parallel.
         allowed_ns = max(_allowed_for_finding_ns(recording, finding), _allowed_for_recovery_ns(recording))

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.node.host import ArmedPoint, Settings
+from chaosctl.node.host import ArmedPoint, FileDamage, Settings
 from chaosctl.runner.runtimes.runtime import Launch
 
 
@@ -71,7 +71,13 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     """Extra time for a service to become ready."""
 
     def make_launch(
-        self, node: str, incarnation: int, armed: list[ArmedPoint], loss: DiskLoss, finished_steps: set[str]
+        self,
+        node: str,
+        incarnation: int,
+        armed: list[ArmedPoint],
+        loss: DiskLoss,
+        finished_steps: set[str],
+        damages: list[FileDamage],
     ) -> Launch:
         """Return the runtime's instructions for one incarnation, in which faults wait at the `armed` points."""
         settings = msgspec.structs.replace(
@@ -81,6 +87,7 @@ class LaunchConfig(msgspec.Struct, frozen=True):
             incarnation=incarnation,
             finished_steps=sorted(finished_steps),
             armed=armed,
+            damages=list(damages),
             lose_tail=loss.last_syncs,
         )
         return Launch(

@@ -72,6 +72,17 @@ class DelayedSyncReport(msgspec.Struct, tag_field="type", tag="sync_delayed"):
     """An adapter holds back the first sync of its programs since a fault has made their disk slow."""
 
 
+class DiskErrorReport(msgspec.Struct, tag_field="type", tag="disk_error"):
+    """An adapter lets the first call of its programs fail since a fault has broken their disk."""
+
+
+class DamageReport(msgspec.Struct, tag_field="type", tag="file_damaged"):
+    """An adapter damages a file for a crash. `file` is None if it has found none."""
+
+    file: str | None = None
+    offset: int = 0
+
+
 class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     """A node reached a named point in the pattern's code for the nth time."""
 
@@ -106,7 +117,15 @@ class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", froze
 
 
 _decode_report = msgspec.json.Decoder(
-    EventReport | SyncReport | DelayedSyncReport | PointReport | ProblemReport | StepReport | ConnectionReport
+    EventReport
+    | SyncReport
+    | DelayedSyncReport
+    | DiskErrorReport
+    | DamageReport
+    | PointReport
+    | ProblemReport
+    | StepReport
+    | ConnectionReport
 ).decode
 
 
@@ -155,7 +174,12 @@ class NodeListener:
                 if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
                     self._lateness.saw_sync(node, report.late_ns)
             case DelayedSyncReport():
-                self._schedule.saw_delayed_sync(node)
+                self._schedule.saw_disk_effect(node)
+            case DiskErrorReport():
+                self._members.by_name[node].has_had_disk_error = True
+                self._schedule.saw_disk_effect(node)
+            case DamageReport() if self._members.by_name[node].due_damages:
+                self._members.saw_damage(node, report.file, report.offset)
             case PointReport():
                 self._on_point(node, report, envelope)
             case ProblemReport():

@@ -32,14 +32,16 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
-from chaosctl.node.host import read_settings
-from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, ErrorCode
+from chaosctl.node.host import FileDamage, read_settings
+from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Disk, ErrorCode
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
+from chaosctl.services.adapter.file_damage import damage_file, data_files
 from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
 from chaosctl.services.linux.addresses import has_listener, split_address
+from chaosctl.services.linux.disk_errors import DiskErrors
 from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
@@ -59,9 +61,6 @@ LEADER_POLL_S = 0.1
 JsonObject = dict[str, Any]
 
 STDOUT_FD = 1
-
-END_OF_OUTPUT = b""
-"""In the queue of lines: ends the writer thread."""
 
 
 def adapter_command() -> tuple[str, ...]:
@@ -89,13 +88,17 @@ def _run_node(instructions: Instructions) -> NoReturn:
     driver = SystemDriver(instructions, abort_run)
     output = _Output(instructions.node.name, settings.incarnation)
     disk = SlowDisk(instructions.disk_calls, output.report_delayed_sync)
-    guard = Guard(instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run)
+    disk_errors = DiskErrors(data_folder, output.report_disk_error)
+    guard = Guard(instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, disk_errors)
     if is_first_start:
         guard.run(driver.run_once_programs)
         output.report_step("once")
 
+    old_files = data_files(data_folder) if settings.damages else {}
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
+        for damage in settings.damages:
+            _damage_file(data_folder, old_files, damage, output)
         guard.run(partial(programs.start, commands, driver.system, driver.container))
         deadline = time.monotonic() + instructions.start_timeout
         if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
@@ -109,7 +112,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
-    _serve(driver, programs, disk, output, instructions.timeout)
+    _serve(driver, programs, disk, disk_errors, output, instructions.timeout)
 
 
 # Starting the service.
@@ -120,6 +123,16 @@ def _restore_power(data_folder: Path, timeout_s: float) -> None:
         restore_power(data_folder, timeout_s)
     except OSError as error:
         abort_run(f"cannot mount the disk after the power cut: {error}")
+
+
+def _damage_file(data_folder: Path, old_files: dict[str, int], damage: FileDamage, output: _Output) -> None:
+    """Damage one of the files that the crash has left, and none that we have just written, such as a configuration."""
+    names = [name for name, written_ns in data_files(data_folder).items() if old_files.get(name) == written_ns]
+    try:
+        if not damage_file(data_folder, names, damage, output.report_damage):
+            output.report_damage(None, 0)
+    except OSError as error:
+        abort_run(f"cannot damage a file: {error}")
 
 
 def _wait_for_free_ports(instructions: Instructions) -> None:
@@ -144,7 +157,12 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
 
 
 def _serve(
-    driver: SystemDriver, programs: ServicePrograms, disk: SlowDisk, output: _Output, timeout_s: float
+    driver: SystemDriver,
+    programs: ServicePrograms,
+    disk: SlowDisk,
+    disk_errors: DiskErrors,
+    output: _Output,
+    timeout_s: float,
 ) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     workers = WorkerPool(driver.system.max_clients)
@@ -164,12 +182,14 @@ def _serve(
             case "tunnel":
                 threading.Thread(target=driver.system.tunnel, args=[message["body"]["path"]], daemon=True).start()
             case "disk":
-                disk.set_delay(message["body"].get("slow") or 0.0)
+                fault = msgspec.convert(message["body"], Disk)
+                disk.set_delay(fault.slow or 0.0)
+                disk_errors.set_fault(fault)
             case "terminate":
                 programs.terminate(when_ended=partial(output.report, TERMINATED))
             case "exit":
                 workers.finish()
-                output.close()
+                output.flush()
                 exit_adapter("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT_PREFIX)
     exit_adapter("the runner has gone")
 
@@ -276,9 +296,8 @@ class _Output:
         self._node = node
         self._incarnation = incarnation
         self._event_numbers = count(1)
-        self._lines: SimpleQueue[bytes] = SimpleQueue()
-        self._writer = threading.Thread(target=self._write_lines, daemon=True)
-        self._writer.start()
+        self._lines: SimpleQueue[bytes | threading.Event] = SimpleQueue()
+        threading.Thread(target=self._write_lines, daemon=True).start()
 
     def answer(self, request: JsonObject, body: JsonObject, service_ns: int | None = None) -> None:
         """Reply to a message. Raises TypeError if `body` is not JSON."""
@@ -299,31 +318,43 @@ class _Output:
     def report_delayed_sync(self) -> None:
         self._send(RUNNER, {"type": "sync_delayed"})
 
+    def report_disk_error(self) -> None:
+        self._send(RUNNER, {"type": "disk_error"})
+        self.flush()
+
+    def report_damage(self, file: str | None, offset: int) -> None:
+        name = file and mask(os.fsencode(file).decode(errors="replace"))
+        self._send(RUNNER, {"type": "file_damaged", "file": name, "offset": offset})
+        self.flush()
+
     def report_connection(self, finding: Finding, address: str) -> None:
         why = finding.template.format(node=self._node, address=address)
         self._send(RUNNER, {"type": "connection", "effect": finding.effect, "address": address, "why": why})
 
-    def close(self) -> None:
-        """Wait until all messages so far are written."""
-        self._lines.put(END_OF_OUTPUT)
-        self._writer.join()
+    def flush(self) -> None:
+        """Wait until all messages so far are written, so that the runner gets them even if the adapter exits next."""
+        is_written = threading.Event()
+        self._lines.put(is_written)
+        is_written.wait()
 
     def _send(self, dest: str, body: JsonObject, service_ns: int | None = None) -> None:
         message = {"src": self._node, "dest": dest, "body": body, "service_ns": service_ns}
         self._lines.put(msgspec.json.encode(message, enc_hook=_to_builtin) + b"\n")
 
-    def _write_lines(self) -> None:
-        batch: list[bytes] = []
-        while END_OF_OUTPUT not in batch:
+    def _write_lines(self) -> NoReturn:
+        while True:
             batch = [self._lines.get()]
             while not self._lines.empty():
                 batch.append(self._lines.get())
 
-            unwritten = b"".join(batch)
+            unwritten = b"".join(line for line in batch if isinstance(line, bytes))
             # A write may take only a part of the bytes.
             while unwritten:
                 written_bytes = os.write(STDOUT_FD, unwritten)
                 unwritten = unwritten[written_bytes:]
+            for waiter in batch:
+                if isinstance(waiter, threading.Event):
+                    waiter.set()
 
 
 def _to_builtin(value: object) -> object:

@@ -6,7 +6,7 @@ program waits until its adapter has looked at the destination. One to an outside
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
 
-A process can have only one filter for its system calls, so the guard also receives those of a slow disk.
+A process can have only one filter for its system calls, so the guard also receives those of a slow or failing disk.
 """
 
 import errno
@@ -30,6 +30,7 @@ import psutil
 
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.call_filter import Call, Destination, answer, filter_this_thread, next_call
+from chaosctl.services.linux.disk_errors import DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
 from chaosctl.support.process_tree import ancestor_variables, descendants
@@ -94,7 +95,9 @@ class Guard:
         disk: SlowDisk | None,
         report: Callable[[Finding, str], None],
         abort: Callable[[str], NoReturn],
+        disk_errors: DiskErrors | None = None,
     ) -> None:
+        self._disk_errors = disk_errors
         self._report = report
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
@@ -112,7 +115,7 @@ class Guard:
             filter_fd = self._starter.submit(filter_this_thread, calls).result()
         except OSError as error:
             if disk or not boundary:
-                abort(f"cannot delay the syncs of the program: {error}")
+                abort(f"cannot watch the disk of the program: {error}")
             self._start_thread(self._poll, boundary.ports)
             return
         self._start_thread(self._receive_calls, filter_fd, disk)
@@ -138,6 +141,8 @@ class Guard:
     def _receive_calls(self, filter_fd: int, disk: SlowDisk | None) -> None:
         while True:
             if not (call := next_call(filter_fd)):
+                continue
+            if self._disk_errors and self._disk_errors.intercept(filter_fd, call):
                 continue
             if disk and call.name in disk.calls:
                 disk.answer_or_hold(filter_fd, call)

@@ -5,6 +5,7 @@ crash forms a *pair* with the fault before it, if both have the same `at` and th
 
     partition + crash     The nodes restart while others cannot reach them.
     slow disk + crash     The crash comes after the last writes, and before their syncs.
+    disk error + crash    The crash comes after writes have met the error, and before a later sync saves them.
     delay + crash         The crash comes after the last writes, and before their replication.
     operator + crash      The crash comes after an administrator's action, and before the next write.
 """
@@ -37,7 +38,7 @@ class Step(NamedTuple):
 
     @property
     def holds_syncs(self) -> bool:
-        return isinstance(self.fault, Disk) and self.crash is not None
+        return isinstance(self.fault, Disk) and self.fault.mode == "slow" and self.crash is not None
 
 
 def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
@@ -57,4 +58,4 @@ def _form_pair(first: FaultTable, crash: Crash) -> bool:
         return False
     if isinstance(first, Partition):
         return not (first.is_failover() or crash.is_failover())
-    return isinstance(first, Delay | Operator) or (isinstance(first, Disk) and first.mode == "slow")
+    return isinstance(first, Delay | Disk | Operator)

@@ -39,6 +39,9 @@ CALL_NUMBERS = {
     "pwritev": (296, 70),
     "pwritev2": (328, 287),
     "sendfile": (40, 71),
+    "fallocate": (285, 47),
+    "copy_file_range": (326, 285),
+    "splice": (275, 76),
 }
 """In the order of `ARCHITECTURES`."""
 
@@ -139,10 +142,17 @@ def has_waiting_call(filter_fd: int) -> bool:
 
 def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:
     """Let a call go on, or make it fail."""
+    _respond(filter_fd, call, error_number, 0 if error_number else CONTINUE)
+
+
+def feign_success(filter_fd: int, call: Call) -> None:
+    """Let a call return 0, although it has done nothing."""
+    _respond(filter_fd, call, 0, 0)
+
+
+def _respond(filter_fd: int, call: Call, error_number: int, flags: int) -> None:
     with suppress(FileNotFoundError):
-        _control(
-            filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, 0, -error_number, 0 if error_number else CONTINUE)
-        )
+        _control(filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, 0, -error_number, flags))
 
 
 @cache

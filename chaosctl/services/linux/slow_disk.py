@@ -59,7 +59,7 @@ class SlowDisk:
             self._changed.notify()
 
     def answer_or_hold(self, filter_fd: int, call: Call) -> None:
-        if not (self._delay_s and _waits_for_disk(call)):
+        if not (self._delay_s and waits_for_disk(call)):
             answer(filter_fd, call)
             return
         with self._changed:
@@ -84,7 +84,8 @@ class SlowDisk:
                     answer(filter_fd, call)
 
 
-def _waits_for_disk(call: Call) -> bool:
+def waits_for_disk(call: Call) -> bool:
+    """Return whether a call is a sync, or a write that includes one."""
     index, flags = SYNC_FLAGS.get(call.name, (0, 0))
     if call.name in SYNCS or call.arguments[index] & flags:
         return True

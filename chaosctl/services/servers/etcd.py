@@ -100,7 +100,11 @@ class Etcd(System):
         result = self._post(client, "kv/range", key=_encode(key), serializable=self.options.serializable)
         if "kvs" not in result:
             return None
-        return json.loads(b64decode(result["kvs"][0]["value"]))
+        value = b64decode(result["kvs"][0].get("value", ""))
+        try:
+            return json.loads(value)
+        except ValueError:  # A damaged value is a wrong answer, and must not count as a read that failed.
+            return value.decode(errors="replace")
 
     def write(self, client: HTTPConnection, key: object, value: object) -> None:
         self._post(client, "kv/put", key=_encode(key), value=_encode(value))

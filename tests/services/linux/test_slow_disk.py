@@ -131,7 +131,6 @@ def test_a_program_that_syncs_passes():
 
 
 def test_what_cannot_work_is_refused_before_the_run(monkeypatch):
-    assert 'Use "slow"' in report_of('faults=[{ kind = "disk", mode = "full", target = "api", at = "0s" }]')
     monkeypatch.setattr("chaosctl.services.deployment.subject.can_filter", lambda: False)
     assert "The fault disk cannot run here" in report_of()
     assert not list(Path().glob("results/*/*/nodes"))

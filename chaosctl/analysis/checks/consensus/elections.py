@@ -27,6 +27,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, NamedLeaders, Reported, Terms
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.consensus import (
     BecameCandidate,
@@ -214,11 +215,12 @@ class LeaderAgreed:
         # A view says whom each member names as leader. It lasts until the following view.
         views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
 
+        damaged = damaged_nodes(recording)  # These need not know the leader, although one of them may lead.
         agreed_until_ns = 0  # The end of the last view in which the members agreed.
         for view, next_view in zip_longest(views, views[1:]):
             # A view may have begun long before the window. What counts then is who runs when the window opens.
             running = members - nodes_down_at(recording, max(view.time_ns, window_start_ns))
-            leaders = {view.leader_of(node) for node in running}
+            leaders = {view.leader_of(node) for node in running - damaged}
             agree_on_running_leader = len(leaders) == 1 and leaders <= running
             if agree_on_running_leader:
                 agreed_until_ns = next_view.time_ns if next_view else info.end_ns

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import Overlap, leader_failures, overlaps_of, terms_of
@@ -24,6 +25,7 @@ from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applica
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.node.pattern import majority
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
@@ -60,7 +62,15 @@ class LeaderReplaced:
             why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
             advice = longer_recovery_advice(recording.info.recovery_timeout_ns)
             rivals = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
-            has_majority = min(map(len, rivals), default=len(recording.info.nodes)) > 2
+            voters = {*min(rivals or [recording.info.nodes], key=len)}
+            damaged = damaged_nodes(recording, fault.end_ns) & voters - {old_term.node}
+            has_majority = len(voters - damaged) - 1 >= majority(len(voters))
+            if damaged and not has_majority:
+                result = untested(
+                    f"{why} Without {', '.join(sorted(damaged))}, where a file is damaged, the others are no majority. "
+                    "Move this fault before the damage, or add nodes."
+                )
+                continue
             if old_term.end_ns < fault.end_ns and has_majority:
                 finding = violated(
                     f"{why} {advice}", timed_evidence(f"{old_term.node} ceased to lead", old_term.end_ns)

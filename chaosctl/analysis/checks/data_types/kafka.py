@@ -29,6 +29,7 @@ from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import marks_final_reads
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling
@@ -109,7 +110,7 @@ class _LogHistory:
         if not finals:
             return "Nothing was compared: no final poll was answered."
         asked_nodes = {row.node for row in recording.operations if row.final}
-        nodes = sorted(asked_nodes or finals.keys())
+        nodes = sorted((asked_nodes or finals.keys()) - damaged_nodes(recording))
         expected = _positions(self.acknowledged_sends)
         behind = [node for node in nodes if expected - _positions(finals.get(node, []))]
         if not behind:

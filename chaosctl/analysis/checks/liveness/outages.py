@@ -7,6 +7,7 @@ through n1 still time out then:
     the rest of the run shows                       result
     answers usually took over half the timeout      unknown: raise the timeout
     many requests timed out before any fault        unknown: lower the rate
+    a file is damaged, and "no-failover" promised   unknown
     no sign that a healthy system serves writes     unknown
     no write ever got an answer                     unknown, and marked as a possible bug
     few attempts on a network that loses messages   unknown, and marked as a possible bug
@@ -16,6 +17,7 @@ through n1 still time out then:
 from statistics import median
 
 from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnservedOperation
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
@@ -58,7 +60,12 @@ def find_outage(recording: Recording) -> CheckResult | None:
     ]
 
     no_capacity = why_no_spare_capacity(recording, outage.until_ns)
-    if advice := no_capacity or _tight_timeout_advice(recording) or _overload_advice(recording):
+    if (
+        advice := no_capacity
+        or _damage_advice(recording, outage)
+        or _tight_timeout_advice(recording)
+        or _overload_advice(recording)
+    ):
         return untested(f"{why} {advice}", *evidence)
     if not worst.is_required:
         return untested(f"{why} {longer_recovery_advice(outage.timeout_ns)}", *evidence)
@@ -81,6 +88,12 @@ def find_outage(recording: Recording) -> CheckResult | None:
 
 
 # Signs that even a healthy system could not have served the clients.
+
+
+def _damage_advice(recording: Recording, outage: NotRecovered) -> str | None:
+    if "no-failover" in recording.info.promises and damaged_nodes(recording, outage.until_ns):
+        return 'With promise = "no-failover", the others may depend on the damaged node. Damage a follower instead.'
+    return None
 
 
 def _tight_timeout_advice(recording: Recording) -> str | None:

@@ -17,6 +17,7 @@ from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.history.event_types.runner import (
     Died,
     Exited,
@@ -29,7 +30,7 @@ from chaosctl.analysis.history.event_types.runner import (
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.refusals import lasting_refusals
-from chaosctl.analysis.verdict.advice import too_few_answers
+from chaosctl.analysis.verdict.advice import error_text, too_few_answers
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.errors import USER_ERROR_PREFIX
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -48,6 +49,9 @@ class Progress:
 
     A follower may refuse what its leader serves, unless its pattern's roles are `AlwaysAnswering`, as all built-in ones
     are. In a simulation, such a node must also answer or refuse every request that it reads, even in a partition.
+
+    A service may exit at a disk error, but must serve again after its restart. Only a node with a damaged file may stay
+    down or refuse.
     """
 
     rank = Rank.PROGRESS
@@ -61,12 +65,15 @@ class Progress:
 
         # Causes come before their effects: a dead database makes a node exit, and a node that exits does not serve.
         causes = (_find_dead_server, _find_failed_exit, _find_hung_restart)
-        for find in (*causes, find_outage, _find_silent_node, _find_lasting_refusal):
+        for find in (*causes, find_outage, _find_silent_node, _find_lasting_refusal, _find_garbled_answer):
             if finding := find(recording):
                 return finding
 
         if recording.info.has_clients and not any(call.is_answered for call in calls_of(recording)):
             return too_few_answers(recording, "No node served any operation.")
+        refusing = {node for node in damaged_nodes(recording) if failed_final_reads(recording, node)}
+        if excused := sorted(refusing | nodes_that_stayed_down(recording)):
+            return passed(f"The system served at the end, except for {', '.join(excused)}, where a file is damaged.")
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
         wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""
         return passed(f"The system served at the end.{wait_remark}")
@@ -142,7 +149,8 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
 
 def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
     """Find a node or an account that refuses for good what the balances allow."""
-    if not (lasting := lasting_refusals(recording)):
+    lasting = [series for series in lasting_refusals(recording) if series.node not in damaged_nodes(recording)]
+    if not lasting:
         return None
     calls, node, account = lasting[0]
     first, last = calls[0], calls[-1]
@@ -160,6 +168,16 @@ def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
         needs_ns=to_ns(max(recording.info.timeout, recording.info.recovery)),
         refused=len(calls),
     )
+
+
+def _find_garbled_answer(recording: Recording) -> CheckResult | None:
+    """Find a damaged node whose answer is neither a value nor an error. That may be its way to refuse, or garbage."""
+    for node in sorted(damaged_nodes(recording)):
+        for call in failed_final_reads(recording, node):
+            if call.error in ("malformed", "not-supported"):
+                why = f"{node}, where a file is damaged, gave an answer that chaosctl cannot read ({error_text(call)})."
+                return untested(f"{why} If it means to refuse, let it answer with status 503.")
+    return None
 
 
 def _failed_exits(recording: Recording) -> list[Exited]:

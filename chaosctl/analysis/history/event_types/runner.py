@@ -9,6 +9,7 @@ from typing import Literal, Self
 import msgspec
 
 from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.node.host import Damage
 from chaosctl.node.messages import RUNNER
 
 
@@ -65,13 +66,32 @@ class Exited(RunnerEvent):
 
     status: int | None = None
     expected: bool = True
-    """False if the node exited on its own."""
+    """False if the node exited on its own, unless a disk error or a damaged file allows that."""
     was_starting: bool = False
     """Whether the node was still starting up."""
     error: str = ""
     """The line of stderr that most likely gives the cause."""
     bug: str | None = None
     """The exception, if the node ran one of chaosctl's built-in protocols (patterns)."""
+
+
+class FileDamaged(RunnerEvent):
+    """A crash damaged a file of a service before its restart. From now on, the node need not serve."""
+
+    occurrence: int
+    how: Damage
+    file: str
+    """Its path in the data folder."""
+    offset: int
+    """The byte whose lowest bit was flipped, or the length that a truncation left."""
+
+
+class NoFileDamaged(RunnerEvent):
+    """A crash that was to damage a file left the files of this node as they were."""
+
+    occurrence: int
+    reason: Literal["no-file", "no-minority"]
+    """No file with data matched, or more than a minority of the nodes would have been damaged."""
 
 
 class Unread(RunnerEvent):

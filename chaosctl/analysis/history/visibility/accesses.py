@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
@@ -223,7 +224,7 @@ def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], 
 
 
 def unread_nodes(recording: Recording) -> set[str]:
-    """Return the nodes that answered no attempt of some final read."""
+    """Return the nodes that answered no attempt of some final read, although no file of theirs is damaged."""
     attempted_reads: set[_FinalRead] = set()
     answered_reads: set[_FinalRead] = set()
     for call in calls_of(recording):
@@ -232,7 +233,7 @@ def unread_nodes(recording: Recording) -> set[str]:
             attempted_reads.add(read)
             if call.outcome == "ok":
                 answered_reads.add(read)
-    return {read.node for read in attempted_reads - answered_reads}
+    return {read.node for read in attempted_reads - answered_reads} - damaged_nodes(recording)
 
 
 class _FinalRead(NamedTuple):

@@ -1,0 +1,63 @@
+"""Rejects a file whose crashes would damage the files of more than a minority of a service's nodes.
+
+Only an unharmed majority is sure to have every acknowledged write. With more damage, a correct system could lose data
+or stop, and the run would prove nothing. A target such as "leader" is known only during the run, where
+`Members.damage_file` applies the same limit.
+"""
+
+from collections.abc import Collection
+
+from chaosctl.experiment.targets import TargetEntry, target_entries, target_names
+from chaosctl.experiment.validation.scope import Scope
+from chaosctl.faults.node_faults import Crash
+from chaosctl.node.pattern import majority
+from chaosctl.services.experiment.model import ServiceExperiment
+
+
+def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
+    """Report the first crash with which the damage is certain to reach beyond a minority."""
+    experiment = scope.experiment
+    crashes = {number: fault for number, fault in enumerate(experiment.faults) if isinstance(fault, Crash)}
+    replicas = experiment.system.replicas()
+    all_nodes = [node for nodes in replicas.values() for node in nodes]
+    groups = {**experiment.network.regions, **experiment.system.nodes_by_service_role(), "all": all_nodes}
+
+    def nodes_of(names: Collection[TargetEntry]) -> set[str]:
+        return {node for name in names if isinstance(name, str) for node in groups.get(name, [name])}
+
+    wiped = nodes_of(
+        [name for crash in crashes.values() if crash.disk == "wipe" for name in target_entries(crash.target)]
+    )
+    for nodes in replicas.values():
+        limit = len(nodes) - majority(len(nodes))
+        harmed = wiped.intersection(nodes)
+        for number, crash in crashes.items():
+            entries = target_entries(crash.target)
+            named = nodes_of(entries).intersection(nodes)
+            # With several services, a keyword may choose a node of any of them.
+            if not crash.damage or not (len(replicas) == 1 or nodes_of(target_names(crash.target)) & set(nodes)):
+                continue
+            harmed |= named
+            count = max(len(harmed), 1, _least_count(entries, len(nodes)) if len(replicas) == 1 else 0)
+            if count > limit:
+                scope.diagnostics.add(("faults", number, "disk"), _problem(crash, count, limit, len(nodes)))
+                return
+
+
+def _least_count(entries: list[TargetEntry], node_count: int) -> int:
+    """Return how many nodes a target chooses at least. A draw avoids the nodes of the entries before it."""
+    sizes: dict[TargetEntry, int] = {"majority": majority(node_count), "minority": node_count - majority(node_count)}
+    draws = [sizes.get(entry, int(entry in ("follower", "random"))) for entry in entries]
+    return sum(draws) + (bool(entries) and not draws[0])
+
+
+def _problem(crash: Crash, count: int, limit: int, node_count: int) -> str:
+    if not limit:
+        return (
+            f'"{crash.disk}" needs at least 3 nodes, and this service has {node_count}. Only a minority may be '
+            "damaged, because the others must have the data and go on serving. Add nodes, or remove `disk`."
+        )
+    return (
+        f"would damage the data of {count} of the {node_count} nodes in this run. Only a minority may be damaged, "
+        "because the others must have the data and go on serving. Target fewer nodes, or the same ones in each crash."
+    )

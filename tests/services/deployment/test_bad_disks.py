@@ -1,0 +1,205 @@
+"""A real program may stop at a disk error or a damaged file, but must give no wrong answer."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.cli.running import run_one
+from chaosctl.reports.steps import untested_notes
+from chaosctl.runner.planning import load_plan
+from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.support.errors import BadInput, MissingRequirement
+
+STORE = json.dumps([sys.executable, "-S", str(Path(__file__).with_name("planted_store.py"))])[1:-1]
+
+needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot fail a call")
+
+
+def long(*values):
+    return pytest.param(*values, marks=pytest.mark.conformance)
+
+
+def plan(behaviour, *faults, nodes=3, keys=""):
+    Path("store.toml").write_text(f"""
+        duration = "1500ms"
+        grace = "0s"
+        settle = "0s"
+        recovery_timeout = "{4 if behaviour in ("spreads", "refuses", "hangs") else 30}s"
+        faults = [{", ".join(faults)}]
+        workload = {{ kind = "g-set", rate = 40, timeout = "5s" }}
+        {keys}
+        [system]
+        nodes = {nodes}
+        service.start = [{STORE}, "{{listen:80}}", "{{data}}", "{behaviour}"]
+        service.ready = "http://{{listen:80}}/health"
+        service.operations.add = {{ post = "/{{element}}", refused = [503] }}
+        service.operations.read = {{ get = "/", answer = "elements" }}
+    """)
+    return load_plan(Path("store.toml"), seed=1, overrides=[], simulate=False)
+
+
+def outcome(run_plan):
+    """Return the verdict, its reason and the notes of the report as one text."""
+    try:
+        result = run_one(run_plan, Path("results"), simulate=False)
+    except MissingRequirement as missing:
+        pytest.skip(str(missing))
+    return " ".join([f"{result.verdict.verdict}:", result.verdict.why, *untested_notes(result.recording)])
+
+
+def damage(how, target='"n2"', at="500ms", keys=""):
+    return f'{{ kind = "crash", disk = "{how}", target = {target}, at = "{at}", restart_after = "100ms" {keys} }}'
+
+
+def error(mode, duration="800ms"):
+    return f'{{ kind = "disk", mode = "{mode}", target = "n1", at = "500ms", duration = "{duration}" }}'
+
+
+# Disk errors.
+
+
+@pytest.mark.processes
+@needs_filter
+@pytest.mark.parametrize(
+    ("behaviour", "expected"),
+    [
+        ("ignores", "fail: set-full"),
+        ("exits", "pass"),
+        long("exits-late", "pass"),
+        long("refuses", "pass"),
+        long("stays-down", "fail: progress: n1 could not start again"),
+    ],
+)
+def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
+    assert outcome(plan(behaviour, error("full"), nodes=1, keys="stepwise = true")).startswith(expected)
+
+
+@pytest.mark.processes
+@needs_filter
+@pytest.mark.parametrize(
+    ("behaviour", "expected", "is_stepwise"),
+    [
+        ("retries", "fail: set-full", False),
+        long("ignores", "fail: set-full", False),
+        long("exits", "pass", False),
+        long("ignores", "fail: set-full", True),
+        long("refuses", "pass", True),
+    ],
+)
+def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, is_stepwise):
+    cut = damage("lose-unsynced", '"n1"', at="500ms" if is_stepwise else "1200ms")
+    text = outcome(plan(behaviour, error("fsync-error"), cut, nodes=1, keys=f"stepwise = {json.dumps(is_stepwise)}"))
+    assert text.startswith(expected)
+    assert "Not tried" not in text
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@needs_filter
+def test_the_report_says_that_a_failed_sync_needs_a_power_cut():
+    assert "Not tried: a power cut during disk" in outcome(plan("ignores", error("fsync-error"), nodes=1))
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@needs_filter
+def test_an_error_that_no_call_has_met_gives_no_pass():
+    plan("exits", error("full"), nodes=1)
+    file = Path("store.toml")
+    Path("a/b/data").mkdir(parents=True)
+    file.write_text(file.read_text().replace('"{data}"', json.dumps(str(Path("a/b/data").absolute()))))
+    outside = load_plan(file, seed=1, overrides=[], simulate=False)
+    assert outcome(outside).startswith('unknown: Fault "disk" had no effect: its target wrote to no file in {data}')
+
+
+# Damaged files.
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("how", "behaviour", "verdict", "words"),
+    [
+        ("flip", "ignores", "fail: set-full", "n2's file log has a bit flipped at offset"),
+        ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
+        long("truncate", "ignores", "fail: set-full", "n2's file log is cut to"),
+        long("remove", "ignores", "fail: set-full", "n2's file log is removed"),
+        long("flip", "exits", "pass", "n2 stayed down"),
+        long("remove", "exits", "pass", "n2 stayed down"),
+        long("flip", "hangs", "pass", "n2 stayed down"),
+        long("flip", "refuses", "pass", "n2 did not serve every final read"),
+        long("flip", "spreads", "fail: progress: n1, n3 did not serve", ""),
+    ],
+)
+def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict, words):
+    text = outcome(plan(behaviour, damage(how), keys="stepwise = true"))
+    assert text.startswith(verdict)
+    assert words in text
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("faults", "words"),
+    [
+        ([damage("flip", keys=', file = "*.wal"')], 'no file of n2 that matches "*.wal" had data'),
+        # A draw prefers a node that runs, so it chooses another one.
+        ([damage("flip"), damage("remove", '"random"', at="550ms")], "more than a minority"),
+    ],
+)
+def test_a_crash_that_damages_nothing_gives_no_pass(faults, words):
+    text = outcome(plan("exits", *faults))
+    assert text.startswith("unknown")
+    assert words in text
+
+
+@pytest.mark.parametrize(
+    ("nodes", "faults", "words"),
+    [
+        (2, [damage("flip", '"random"')], "needs at least 3 nodes"),
+        (3, [damage("flip", '"all"')], "3 of the 3 nodes"),
+        (4, [damage("flip", '["n1", "random"]')], "2 of the 4 nodes"),
+        (5, [damage("flip", '"majority"')], "3 of the 5 nodes"),
+        (3, [damage("flip"), damage("remove", '"n3"', at="1s")], r"faults\[1\].disk: would damage the data of 2"),
+        (3, [damage("flip"), damage("wipe", '"n3"', at="1s")], "2 of the 3 nodes"),
+        (3, [damage("keep", keys=', file = "log"')], 'needs disk = "truncate"'),
+        (3, [damage("flip", keys=', file = "{data}/log"')], "without that folder"),
+        (3, [damage("flip", keys=', file = "../log"')], "without that folder"),
+    ],
+)
+def test_a_file_that_could_prove_nothing_is_rejected(nodes, faults, words):
+    with pytest.raises(BadInput, match=words):
+        plan("exits", *faults, nodes=nodes)
+
+
+def test_a_minority_may_be_damaged_again_and_again():
+    plan("exits", damage("flip"), damage("remove", at="1s"))
+    plan("exits", damage("flip", '"minority"'), damage("remove", '["n1", "n2"]', at="1s"), nodes=5)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@needs_filter
+@pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
+@pytest.mark.parametrize(
+    "fault",
+    [
+        'kind = "disk", mode = "fsync-error", duration = "1500ms"',
+        'kind = "disk", mode = "full", duration = "1500ms"',
+        *(
+            f'kind = "crash", disk = "{how}", file = "*.wal", restart_after = "200ms"'
+            for how in ("truncate", "flip", "remove")
+        ),
+    ],
+)
+def test_etcd_survives_a_bad_disk_at_its_leader(fault):
+    Path("etcd.toml").write_text(f"""
+        stepwise = true
+        duration = "3s"
+        workload.rate = 30
+        system.service.kind = "etcd"
+        faults = [{{ {fault}, target = "leader", at = "1s" }}]
+    """)
+    assert outcome(load_plan(Path("etcd.toml"), seed=1, overrides=[], simulate=False)).startswith("pass")
