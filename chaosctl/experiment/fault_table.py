@@ -76,6 +76,8 @@ class Need(Enum):
 
     PATTERN = auto()
     """Nodes that obey chaosctl's control messages, and so make their own clock wrong or their own disk full."""
+    ADMINISTRATOR = auto()
+    """Nodes that take an administrator's commands: those of a pattern, or of a service through its actions."""
     USER_PROGRAMS = auto()
     """Programs of the user, which other programs of the user can disturb."""
     OWN_PROCESSES = auto()
@@ -124,7 +126,7 @@ class FaultTable(Table):
     cuts_links: ClassVar[bool] = False
     """Whether it blocks whole links, and lists them in the recording."""
     is_instant: ClassVar[bool] = False
-    """Whether it ends as soon as it is applied."""
+    """Whether it has no length of its own: it ends as soon as it is applied, or as the actions that it begins."""
     program_keys: ClassVar[tuple[str, ...]] = ()
     """The keys that hold a program of the user with its arguments. chaosctl locates it, and hides secrets in it."""
 

@@ -32,6 +32,9 @@ ADDRESS_WORDS = ("listen", "port", "self", "peer", "peers", "members")
 PROPERTY_WORDS = ("data", "name", "number")
 """The other properties of a node."""
 
+PID = "pid"
+"""The process of a node's program. Only the `run` of an action has it."""
+
 BASE64 = "base64"
 """`{value|base64}` is the value in Base64."""
 
@@ -60,6 +63,12 @@ def placeholders(template: object) -> Iterator[re.Match[str]]:
         items = template.values() if isinstance(template, dict) else template
         for item in items:
             yield from placeholders(item)
+
+
+def node_placeholders(template: object) -> Iterator[re.Match[str]]:
+    """Yield those that can only mean a node or a service, unlike the braces in `awk {print}`."""
+    words = (*ADDRESS_WORDS, *PROPERTY_WORDS, PID)
+    return (match for match in placeholders(template) if match["port"] or match["word"] in words)
 
 
 def fill_text(template: str, values: PlaceholderValues, escape: Callable[[str], str] = str) -> str:

@@ -6,12 +6,16 @@ from typing import Literal
 from pydantic import Field
 
 from chaosctl.experiment.fault_table import Need, Requirement
+from chaosctl.experiment.placeholders import node_placeholders
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Duration
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
+from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.faults.wording import Names
 
 
@@ -19,6 +23,7 @@ class Command(Fault):
     """Runs a program of yours, such as `docker` or `kubectl`, and another one when the fault ends.
 
     chaosctl also runs `end` if you stop the run, or if chaosctl itself is killed. No shell is involved.
+    With a `target` among the nodes of a service, both run once for each of these nodes, with its placeholders.
     """
 
     program_keys = ("start", "end")
@@ -35,12 +40,26 @@ class Command(Fault):
     def requirements(self) -> Iterator[Requirement]:
         yield Requirement("kind", Need.USER_PROGRAMS)
 
+    def check_names(self, scope: Scope, path: KeyPath) -> None:
+        if scope.diagnostics.has_error_at(*path):
+            return
+        scope.check_program(self.start, self.target, (*path, "start"))
+        scope.check_program(self.end, self.target, (*path, "end"))
+        if self.target is not None and not any(node_placeholders([self.start, self.end])):
+            problem = "has no effect, because neither command has a placeholder such as {name}. Remove this key."
+            scope.diagnostics.add((*path, "target"), problem, at_key=True)
+
     def target_kinds(self) -> tuple[str, ...]:
-        """Return no kinds of target: the command chooses its own."""
-        return ()
+        """Return no kinds of target if the command chooses its own."""
+        return () if self.target is None else ("node",)
 
     def aim(self, occurrence: Occurrence, control: Control) -> str | None:
-        return None
+        if self.target is None:
+            return None
+        if is_leader_missing(self.target, control):
+            return "no node was leader"
+        occurrence.targets = resolve_target(self.target, control)
+        return None if occurrence.targets else "its target matched no node"
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Run `start`, and count the program as affected.
@@ -48,7 +67,13 @@ class Command(Fault):
         A fault that affects nothing makes the verdict unknown. We cannot see which nodes the program disturbs, so we
         record its name in their place.
         """
-        nodes.control.begin_command(occurrence.number, self.start, self.end, self.timeout)
+        control = nodes.control
+        if self.target is None:
+            control.begin_command(occurrence.number, self.start, self.end, self.timeout)
+        for node in occurrence.targets:
+            assert control.administrator, "only the nodes of services have placeholders"
+            start, end = (control.administrator.fill(words, node) for words in (self.start, self.end))
+            control.begin_command(occurrence.number, start, end, self.timeout)
         occurrence.affected.add(self.start[0])
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -56,4 +81,5 @@ class Command(Fault):
         nodes.control.end_command(occurrence.number)
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return f'the command "{" ".join(self.start)}" runs'
+        for_whom = f" for {names.of(hit.targets)}" if hit.targets else ""
+        return f'the command "{" ".join(self.start)}" runs{for_whom}'

@@ -17,6 +17,19 @@ DiskAfterCrash = Literal["keep", "lose-unsynced", "lose-tail", "wipe"]
 """What a crash leaves on a node's disk, from least to most data lost. `Crash.disk` explains the values."""
 
 
+class Administrator(Protocol):
+    """Knows the nodes of services as their administrator does: their addresses, and the actions that they have."""
+
+    def fill(self, words: list[str], node: str) -> list[str]:
+        """Return a command with the values of this node in place of its placeholders."""
+
+    def is_upgrade(self, action: str, node: str) -> bool:
+        """Return whether an action stops the node, and starts it with another command."""
+
+    def begin(self, action: str, node: str, when_ended: Callable[[], object]) -> bool:
+        """Begin an action at a live node, and return whether it has one of that name. The action ends in any case."""
+
+
 class Control(Protocol):
     """The state of a running system, and the operations that disturb it."""
 
@@ -31,6 +44,8 @@ class Control(Protocol):
     """Whether chaosctl parses the TCP traffic of a user's services into messages with labels, such as "COMMIT"."""
     has_adapters: bool
     """Whether the nodes are real programs, whose adapters receive the control messages."""
+    administrator: Administrator | None
+    """None unless the nodes are services."""
     random: Random
     """The generator for all random choices of faults."""
 
@@ -90,10 +105,13 @@ class Control(Protocol):
     # The programs of a `command` fault.
 
     def begin_command(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
-        """Run `start`, and arrange for `end` to run even if chaosctl exits. Each may take `timeout` seconds."""
+        """Run `start`, and arrange for `end` to run even if chaosctl exits. Each may take `timeout` seconds.
+
+        An occurrence calls this once for each of its targets.
+        """
 
     def end_command(self, occurrence: int) -> None:
-        """Run the `end` program of an occurrence."""
+        """Run the `end` programs of an occurrence."""
 
     # The network.
 

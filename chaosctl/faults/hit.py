@@ -27,5 +27,7 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """If it hits only the message that fired its trigger: the label of that, such as "COMMIT (INSERT orders)"."""
     point: str = ""
     """If a node starts the fault by itself: where, such as "n1/voter.vote:pre#2"."""
+    is_upgrade: bool = False
+    """Whether it is an operator's action that stops its targets, and starts them with another command."""
     fired_by: str | None = None
     """The node or client that fired the trigger, if any."""

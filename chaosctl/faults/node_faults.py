@@ -5,12 +5,13 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `a
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
 For any other system, validation rejects such a fault, because its `requirements` have `Need.PATTERN`.
-A service can have disk faults too, because its adapter takes that message.
+A service can have disk faults and an operator too, because its adapter takes those messages.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
 
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Annotated, Any, Literal, Self, cast, get_args
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
@@ -462,32 +463,58 @@ class Disconnect(NodeFault):
 
 
 class Operator(NodeFault):
-    """Sends an administrator command to nodes, such as `promote` for a standby."""
+    """Does an administrator's step at nodes: a command of a pattern, such as `promote`, or an action of a service.
+
+    A command takes no time. With an action, the fault lasts until that has ended at every target.
+    """
 
     is_instant = True
     hinders_node = False
 
     kind: Literal["operator"] = "operator"
     command: str
-    """The command, which a role of the pattern must know."""
+    """The command, which a role of the pattern must know, or the name of one of the service's `actions`."""
     arguments: dict[str, str] = Field(default_factory=dict)
-    """The arguments of the command, by name."""
+    """For a pattern: the arguments of the command, by name."""
 
     def requirements(self) -> Iterator[Requirement]:
-        yield Requirement("kind", Need.PATTERN)
+        yield Requirement("kind", Need.ADMINISTRATOR)
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         if not scope.diagnostics.has_error_at(*path, "command"):
             scope.check_command(self.command, self.arguments, self.target, path)
 
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        why_no_target = super().aim(occurrence, control)
+        if administrator := control.administrator:
+            occurrence.is_upgrade = any(administrator.is_upgrade(self.command, node) for node in occurrence.targets)
+        return why_no_target
+
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        message = messages.Operator(command=self.command, arguments=self.arguments)
+        def end_at(node: str) -> None:
+            occurrence.acting.remove(node)
+            occurrence.on_action_end()
+
+        control = nodes.control
         for node in occurrence.targets:
-            if node in nodes.control.live():
+            if node not in control.live():
+                continue
+            if control.administrator is None:
                 occurrence.affected.add(node)
-                nodes.control.send_control(node, message)
+                control.send_control(node, messages.Operator(command=self.command, arguments=self.arguments))
+            elif control.administrator.begin(self.command, node, partial(end_at, node)):
+                occurrence.affected.add(node)
+                occurrence.acting.add(node)
+
+    def noun_phrase(self, name: str | None = None) -> str:
+        return f'the operator\'s "{self.command}"'
+
+    def advice_for_effect(self) -> str:
+        return "Choose a target that is running at that time"
 
     def clause(self, hit: Hit, names: Names) -> str:
+        if hit.is_upgrade:
+            return f'an operator restarts {names.of(hit.targets)} for "{self.command}"'
         return f'an operator sends "{self.command}" to {names.of(hit.targets)}'
 
 

@@ -3,6 +3,8 @@
 The schedule creates it when the fault is due, the fault fills in its target, and faults.jsonl records the result.
 """
 
+from collections.abc import Callable
+
 import msgspec
 
 from chaosctl.faults.hit import Hit
@@ -36,6 +38,10 @@ class Occurrence(Hit, kw_only=True, eq=False):
 
     affected: set[str] = msgspec.field(default_factory=set)
     """Nodes whose state it changed. A crash of a node that is already down changes nothing."""
+    acting: set[str] = msgspec.field(default_factory=set)
+    """Nodes at which its action is still under way. It ends with the last of them."""
+    on_action_end: Callable[[], object] = lambda: None
+    """Set by the schedule. The fault calls it when it has taken a node out of `acting`."""
     has_ended: bool = False
     """Set by the schedule just before `Fault.undo`. A timer of the fault may still go off after that."""
 

@@ -57,8 +57,8 @@ class FaultRow(Hit, kw_only=True):
 
     @property
     def is_crash_start(self) -> bool:
-        """Whether a fault kills its targets here."""
-        return self.phase == "applied" and self.fault.stops_node_as == "down"
+        """Whether a fault kills its targets here, or asks them to stop."""
+        return self.phase == "applied" and (self.fault.stops_node_as == "down" or self.is_upgrade)
 
     @property
     def trigger(self) -> str:

@@ -121,7 +121,8 @@ class Schedule:
             return
         self._has_load_ended = True
         for occurrence in reversed(list(self._active.values())):
-            self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
+            if is_early or not occurrence.acting:  # Nothing can undo an action, so the runner waits for it.
+                self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
         for planned in self._planned:
             if not planned.occurrence_count:
                 why = self._armed[planned].why_not_fired() if planned in self._armed else planned.why_not_started
@@ -280,12 +281,17 @@ class Schedule:
 
         if occurrence.effect is not None:
             self._add_effect(occurrence.effect, occurrence)
+        occurrence.on_action_end = partial(self._end_unless_acting, occurrence)
         fault.apply(occurrence, self._nodes)
 
         if fault.is_instant:
-            self._end(occurrence)
+            self._end_unless_acting(occurrence)
         else:
             self._schedule_end(occurrence)
+
+    def _end_unless_acting(self, occurrence: ScheduledOccurrence) -> None:
+        if not occurrence.acting:
+            self._end(occurrence)
 
     def _add_effect(self, effect: Effect, occurrence: ScheduledOccurrence) -> None:
         """Put an occurrence's effect on the network. If it hits only a few messages, it ends after the last one."""

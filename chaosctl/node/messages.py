@@ -116,6 +116,18 @@ class Arm(Message):
     stall: float = 0.0
 
 
+class Act(Message):
+    """From the runner to an adapter: do an action within `timeout` seconds, and report its end with this `number`.
+
+    `run` is its command, with placeholders. Without one, the adapter knows the action by its name.
+    """
+
+    number: int
+    name: str
+    run: list[str]
+    timeout: float
+
+
 class Terminate(Message):
     """From the runner to an adapter: send SIGTERM to the service."""
 
@@ -129,7 +141,7 @@ class Disarm(Message):
 
 
 CONTROL_MESSAGES = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
-"""The messages that only the runner may send to the node of a pattern. `Terminate` and `Exit` are for adapters."""
+"""The messages that only the runner may send to the node of a pattern. The others are for adapters."""
 
 
 # Errors.

@@ -25,7 +25,7 @@ from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
@@ -40,6 +40,13 @@ MAX_MESSAGES_PER_LINK = 10
 
 FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
 """Checks of the final reads, which can fail because the nodes had too little time to converge."""
+
+PROMISE_BY_CHECK = {
+    "single-delivery": "at-least-once",
+    "leader-steps-down": "stale-leader",
+    "leader-replaced": "no-failover",
+}
+"""The checks for whose every failure there is a promise."""
 
 CHECKS_OF_READS = ("linearizable", "cache-reads", "counter-current")
 """The checks that a stale read can fail, even if no write is lost."""
@@ -159,12 +166,8 @@ def _weaker_promise(recording: Recording, failed: dict[str, CheckResult]) -> Ite
 
 def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) -> str | None:
     """Return the narrowest promise under which a failed check might pass."""
-    if check_name == "single-delivery":  # A message came twice.
-        return "at-least-once"
-    if check_name == "leader-steps-down":
-        return "stale-leader"
-    if check_name == "leader-replaced":
-        return "no-failover"
+    if check_name in PROMISE_BY_CHECK:
+        return PROMISE_BY_CHECK[check_name]
 
     visibility = visibility_of(recording)
     is_about_reads = check_name in CHECKS_OF_READS
@@ -172,6 +175,11 @@ def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) 
     crashes = [row.fault for row in recording.faults if row.occurrence in blamed and isinstance(row.fault, Crash)]
     if crashes and (visibility.lost or not is_about_reads):  # A crash lost data, and did not just make reads stale.
         return "no-fsync" if crashes[0].disk == POWER_CUT else "no-durability"
+
+    if visibility.lost and any(
+        row.occurrence in blamed and isinstance(row.fault, Operator) for row in recording.faults
+    ):
+        return None  # No promise lets an administrator's step lose writes.
 
     stale_reads = [read for read in visibility.reads if read.missed]
     if check_name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):

@@ -92,6 +92,9 @@ class Conductor:
         await self.driver.run()
         self._end_faults()
         await self.clock.wait_while(self.commands.are_ending)
+        if self.deployment.administrator:
+            self.journal.activity.wait_for("the last action to end")
+            await self.clock.wait_while(self.schedule.is_busy)
 
     async def run_grace_period(self) -> None:
         """Let the workload run without faults, then stop it.

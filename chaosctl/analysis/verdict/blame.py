@@ -23,6 +23,8 @@ from chaosctl.analysis.history.request_flow import first_request
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import vanished_writes
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
+from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.wording import name_nodes
 from chaosctl.support.errors import BadInput
 
 
@@ -42,9 +44,19 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     first, *others = result.evidence
     return replace(
         result,
-        why=f"{result.why} The damage appeared after {fault.row.name}.",
+        why=f"{result.why} The damage appeared after {_describe(fault, recording)}.",
         evidence=[replace(first, faults=(fault.row.occurrence,)), *others],
     )
+
+
+def _describe(fault: FaultPeriod, recording: Recording) -> str:
+    """Return the name of a fault, or the action of its step. A crash after an action may only bring out its damage."""
+    step_start_ns = max((end.time for end in events_of(recording, StepEnded) if end.time <= fault.start_ns), default=0)
+    for row in recording.faults:
+        if isinstance(row.fault, Operator) and row.phase == "applied" and step_start_ns <= row.time <= fault.start_ns:
+            action = f'the action "{row.fault.command}" at {name_nodes(row.targets)}'
+            return action if row.occurrence == fault.row.occurrence else f"{action}, followed by {fault.row.name}"
+    return fault.row.name
 
 
 def _last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:

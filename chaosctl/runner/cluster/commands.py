@@ -1,8 +1,8 @@
 """Runs the user's programs for `command` faults.
 
 Such a fault has one command that starts it and one that ends it. Each *occurrence*, which is one numbered start of a
-fault, gets a child process (`_command_process.py`). The child runs the start command at once, and the end command when
-its stdin closes. Stdin also closes if chaosctl is killed, so the fault is undone even then.
+fault, gets a child process (`_command_process.py`) for each target. The child runs the start command at once, and the
+end command when its stdin closes. Stdin also closes if chaosctl is killed, so the fault is undone even then.
 """
 
 import json
@@ -23,11 +23,11 @@ MAX_OVERHEAD_S = 5.0
 
 
 class Commands:
-    """The child processes of a run's `command` faults, by occurrence."""
+    """The child processes of a run's `command` faults."""
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._children: dict[int, _Child] = {}
+        self._children: list[_Child] = []
 
     def begin(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
         """Run `start` in the background and keep `end` for later. Each may take `timeout` seconds."""
@@ -38,21 +38,22 @@ class Commands:
             stdout=subprocess.PIPE,
             start_new_session=True,  # Ctrl-C must not reach the child, which still has to undo the fault.
         )
-        self._children[occurrence] = _Child(process, 2 * timeout + MAX_OVERHEAD_S)
+        self._children.append(_Child(occurrence, process, 2 * timeout + MAX_OVERHEAD_S))
 
     def end(self, occurrence: int) -> None:
         """Trigger the end command without waiting for it."""
-        process = self._children[occurrence].popen
-        assert process.stdin is not None, "the process was started with pipes"
-        process.stdin.close()
+        for child in self._children:
+            if child.occurrence == occurrence:
+                assert child.popen.stdin is not None, "the process was started with pipes"
+                child.popen.stdin.close()
 
     def are_ending(self) -> bool:
         """Return whether an end command is still running."""
-        return any(child.is_ending for child in self._children.values())
+        return any(child.is_ending for child in self._children)
 
     def finish(self) -> None:
         """Wait for all commands, and record each failure as a problem of the run."""
-        for process, timeout_s in self._children.values():
+        for _occurrence, process, timeout_s in self._children:
             assert process.stdout is not None, "the process was started with pipes"
             try:
                 process.wait(timeout_s)
@@ -69,6 +70,7 @@ class Commands:
 class _Child(NamedTuple):
     """The child process of one occurrence, and how long to wait for it at the end of the run."""
 
+    occurrence: int
     popen: subprocess.Popen[bytes]
     timeout_s: float
 

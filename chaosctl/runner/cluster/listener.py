@@ -108,6 +108,13 @@ class StepReport(msgspec.Struct, tag_field="type", tag="step_done"):
     step: Literal["once", "setup"]
 
 
+class ActionReport(msgspec.Struct, tag_field="type", tag="action_ended"):
+    """An adapter has done the action of an `Act`. `error` is empty if it has succeeded."""
+
+    number: int
+    error: str
+
+
 class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", frozen=True):
     """An adapter tells of connections that do not pass through chaosctl. See `Guard`."""
 
@@ -125,6 +132,7 @@ _decode_report = msgspec.json.Decoder(
     | PointReport
     | ProblemReport
     | StepReport
+    | ActionReport
     | ConnectionReport
 ).decode
 
@@ -169,10 +177,7 @@ class NodeListener:
             case EventReport():
                 self._on_event(node, report, envelope)
             case SyncReport():
-                self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
-                began_ns = self._journal.now_ns() - (report.duration_ns or 0)
-                if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
-                    self._lateness.saw_sync(node, report.late_ns)
+                self._on_sync(node, report)
             case DelayedSyncReport():
                 self._schedule.saw_disk_effect(node)
             case DiskErrorReport():
@@ -186,8 +191,16 @@ class NodeListener:
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case StepReport(step=step):
                 self._members.by_name[node].finished_steps.add(step)
+            case ActionReport():
+                self._members.by_name[node].action_errors[report.number] = report.error
             case ConnectionReport() if report not in self._connection_reports:
                 self._on_connection(node, report)
+
+    def _on_sync(self, node: str, report: SyncReport) -> None:
+        self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
+        began_ns = self._journal.now_ns() - (report.duration_ns or 0)
+        if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
+            self._lateness.saw_sync(node, report.late_ns)
 
     def _on_connection(self, node: str, report: ConnectionReport) -> None:
         self._connection_reports.add(report)

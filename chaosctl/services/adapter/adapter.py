@@ -33,8 +33,9 @@ import msgspec
 
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.host import FileDamage, read_settings
-from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Disk, ErrorCode
-from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
+from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
+from chaosctl.services.adapter.actions import Actions
+from chaosctl.services.adapter.driver import Instructions, SystemDriver
 from chaosctl.services.adapter.file_damage import damage_file, data_files
 from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
@@ -70,7 +71,7 @@ def adapter_command() -> tuple[str, ...]:
 
 def main() -> None:
     """Enter the node's network, and be the init process of its programs, so that faults find their daemons too."""
-    instructions = msgspec.json.decode(Path("..", INSTRUCTIONS_FILE).read_bytes(), type=Instructions)
+    instructions = Instructions.read(Path.cwd())
     enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
     run_as_init(partial(_run_node, instructions))
     sys.exit(1)  # Only an exception leads here, and its thread has printed it.
@@ -112,7 +113,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
-    _serve(driver, programs, disk, disk_errors, output, instructions.timeout)
+    _serve(driver, programs, disk, disk_errors, Actions(instructions, driver, programs, guard), output)
 
 
 # Starting the service.
@@ -161,8 +162,8 @@ def _serve(
     programs: ServicePrograms,
     disk: SlowDisk,
     disk_errors: DiskErrors,
+    actions: Actions,
     output: _Output,
-    timeout_s: float,
 ) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     workers = WorkerPool(driver.system.max_clients)
@@ -170,7 +171,7 @@ def _serve(
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
             pinning.count_operation()
-            deadline = time.monotonic() + timeout_s
+            deadline = time.monotonic() + actions.instructions.timeout
             queued_ns = time.monotonic_ns() if workers.are_all_busy else None
             workers.submit(partial(_perform, driver, message, output, deadline, queued_ns))
             continue
@@ -185,6 +186,9 @@ def _serve(
                 fault = msgspec.convert(message["body"], Disk)
                 disk.set_delay(fault.slow or 0.0)
                 disk_errors.set_fault(fault)
+            case "act":  # Not in a worker, which may all be busy.
+                act = msgspec.convert(message["body"], Act)
+                threading.Thread(target=_act, args=(actions, act, output), daemon=True).start()
             case "terminate":
                 programs.terminate(when_ended=partial(output.report, TERMINATED))
             case "exit":
@@ -192,6 +196,10 @@ def _serve(
                 output.flush()
                 exit_adapter("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT_PREFIX)
     exit_adapter("the runner has gone")
+
+
+def _act(actions: Actions, act: Act, output: _Output) -> None:
+    output.report_action(act.number, actions.attempt(act))
 
 
 def _perform(
@@ -314,6 +322,9 @@ class _Output:
 
     def report_step(self, step: str) -> None:
         self._send(RUNNER, {"type": "step_done", "step": step})
+
+    def report_action(self, number: int, error: str) -> None:
+        self._send(RUNNER, {"type": "action_ended", "number": number, "error": error})
 
     def report_delayed_sync(self) -> None:
         self._send(RUNNER, {"type": "sync_delayed"})

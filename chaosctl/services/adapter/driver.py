@@ -22,8 +22,9 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.experiment.placeholders import as_literal
+from chaosctl.experiment.placeholders import PlaceholderValues, as_literal
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.commands import fill_command, node_values
 from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
@@ -141,6 +142,10 @@ class SystemDriver:
         partial_file = Path(f"{request.file}.part")
         partial_file.write_bytes(msgspec.json.encode(result))
         partial_file.rename(request.file)
+
+    def act(self, name: str, timeout_s: float) -> None:
+        """Do an action with a client of its own, which it may change. Raises Refused or Indeterminate."""
+        self._call_with_client([], self.system.act, name, timeout_s)
 
     def term_led(self) -> int | None:
         """Return the term in which this node leads, or None if it does not lead. Raises Refused or Indeterminate."""
@@ -282,6 +287,17 @@ class Instructions(msgspec.Struct):
     """For a program of the user that the adapter starts on this machine."""
     disk_calls: frozenset[str] = frozenset()
     """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
+
+    def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
+        """Return a command with the values of this node, and these, in place of its placeholders. Secrets stay."""
+        options = self.recipe.options if isinstance(self.recipe, ProgramRecipe) else {}
+        member = options.get("member", "{address}")
+        values = {**node_values(self.node, member), **options.get("addresses", {}), **more_values}
+        return fill_command(words, values, self.node, member)
+
+    @classmethod
+    def read(cls, data_folder: Path) -> "Instructions":
+        return msgspec.json.decode((data_folder.parent / INSTRUCTIONS_FILE).read_bytes(), type=cls)
 
     def write(self, data_folder: Path) -> None:
         """Write the file that the adapter of the node with this data folder reads when it starts."""

@@ -5,6 +5,7 @@ A server has a class of its own. For a program, this class does what the service
     start, files, once        how it starts (commands.py)
     ready, setup, leader      the adapter's own requests
     operations                the requests of clients (http/operations.py)
+    actions                   those of an administrator
     get, command              the queries of `[expect]`
 """
 
@@ -66,6 +67,8 @@ class ProgramOptions(HttpOptions, frozen=True):
     """How placeholders such as `{peers:7000}` write each node."""
     addresses: dict[str, str] = {}
     """The values of placeholders for other services, such as `{db:5432}`."""
+    actions: dict[str, RequestTemplate] = {}
+    """Those that are requests, by name."""
     once_before_start: list[OnceProgram] = []
     once_before_setup: list[OnceProgram] = []
     """Those whose `after` names this program."""
@@ -192,7 +195,15 @@ class Program(System):
             why = str(error).removeprefix(f"{toml_key}: ")  # An error about the response names the key already.
             raise Refused(f"{toml_key}: {why}", ErrorCode.NOT_SUPPORTED) from error
 
-    # The leader, operations and queries
+    # Actions, the leader, operations and queries
+
+    def act(self, session: HttpSession, name: str, timeout_s: float) -> None:
+        """Send the request of an action. Unlike in the setup, a redirect is no success: it may lead to a login."""
+        request = self.options.actions[name]
+        response = session.send_slow(request, session.logged_in_values(), timeout_s)
+        if self._should_log_in(response):  # The token may have expired.
+            response = session.send_slow(request, session.logged_in_values(), timeout_s)
+        session.secret_exchange("its request", request, response).raise_unless_succeeded()
 
     def term_led(self, session: HttpSession) -> int | None:
         """Return this node's term, the number of its period of leadership, or None if the `leader` request fails."""

@@ -49,6 +49,11 @@ class ServicePrograms:
         if container:
             container.forward_ports()
 
+    @property
+    def pid(self) -> int:
+        """The process of the first program."""
+        return self._processes[0].pid
+
     def terminate(self, when_ended: Callable[[], None]) -> None:
         """Stop the programs in the background, like a container: SIGTERM, then SIGKILL for any remaining children."""
 
@@ -95,12 +100,18 @@ def exit_adapter(reason: str, status: int = 1, prefix: str = ADAPTER_EXIT_PREFIX
     os._exit(status)
 
 
-def _start_process(command: list[str], system: System) -> Process:
+def folder_and_variables(system: System) -> tuple[str, dict[str, str]]:
+    """Return the working folder and the environment of the programs."""
     folder = system.working_folder or str(Path.cwd())
     variables = {name: value for name, value in os.environ.items() if name != SETTINGS_VARIABLE}
     variables.update(system.environment)
     variables.setdefault("PYTHONUNBUFFERED", "1")  # Or the stack trace of one trial is logged during a later one.
     variables["PWD"] = folder
+    return folder, variables
+
+
+def _start_process(command: list[str], system: System) -> Process:
+    folder, variables = folder_and_variables(system)
     try:
         # Our stdout belongs to the runner, so the program's goes to the node's log.
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)

@@ -7,7 +7,7 @@ from typing import TypeVar
 from chaosctl.experiment.toml.positions import path_text
 from chaosctl.runner.programs import resolve_faults, resolve_in_folder, resolve_installed_command
 from chaosctl.services.experiment.application_model import ApplicationExperiment
-from chaosctl.services.experiment.model import ServiceExperiment, ServiceTable
+from chaosctl.services.experiment.model import ActionTable, ServiceExperiment, ServiceTable
 from chaosctl.support.errors import BadInput
 
 S = TypeVar("S", bound=ServiceExperiment)
@@ -51,19 +51,24 @@ def _resolve_service(service: ServiceTable, nodes: list[str], toml_file: Path, k
     for template in service.files.values():
         if not os.path.isfile(template):
             raise BadInput(f"{toml_file}: {key}.files: no such file: {template}.")
-    changes |= _resolve_start(service, nodes, toml_file, key)
-    return service.model_copy(update=changes)
 
+    def resolve(command: list[str], command_key: str) -> list[str]:
+        if service.kind or service.folder == "{data}":  # The node's data folder does not exist before the run.
+            return resolve_installed_command(command, toml_file, f"{key}.{command_key}")
+        command, changes["folder"] = resolve_in_folder(command, service.folder, toml_file, key, command_key)
+        return command
 
-def _resolve_start(service: ServiceTable, nodes: list[str], toml_file: Path, key: str) -> dict[str, object]:
-    """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
-    if not service.start:
-        return {}
-    commands, folder = {}, service.folder
-    for node in nodes:
-        if service.folder == "{data}":  # The node's data folder does not exist before the run.
-            commands[node] = resolve_installed_command(service.start_of(node), toml_file, f"{key}.start")
-        else:
-            commands[node], folder = resolve_in_folder(service.start_of(node), service.folder, toml_file, key, "start")
-    first = commands[nodes[0]]
-    return {"start": first if all(command == first for command in commands.values()) else commands, "folder": folder}
+    def resolve_start(table: ServiceTable | ActionTable, command_key: str) -> object:
+        commands = {node: resolve(table.start_of(node), command_key) for node in nodes}
+        first = commands[nodes[0]]
+        return first if all(command == first for command in commands.values()) else commands
+
+    if service.start:
+        changes["start"] = resolve_start(service, "start")
+    actions = dict(service.actions)
+    for name, action in service.actions.items():
+        if action.run:
+            actions[name] = action.model_copy(update={"run": resolve(action.run, f"actions.{name}.run")})
+        elif action.start:
+            actions[name] = action.model_copy(update={"start": resolve_start(action, f"actions.{name}.start")})
+    return service.model_copy(update=changes | ({"actions": actions} if actions else {}))

@@ -29,7 +29,7 @@ PLAIN_KEYS = (
 )
 """The keys of a service, a query, the workload and a fault that hold no secret."""
 
-COMMAND_KEYS = ("start", "scenario")
+COMMAND_KEYS = ("start", "scenario", "run")
 SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".pl", ".sh")
 
 
@@ -82,6 +82,8 @@ def _is_plain_key(table: TomlTable, path: KeyPath, key: str | int) -> bool:
         case ("system", "services", _) | ("workload",) | ("expect", _, _) | ("faults", _):
             # The options of the user's own description may be secrets. Those of a built-in server are choices.
             return key in PLAIN_KEYS or (key == "options" and not is_user_file(table.get("kind")))
+        case ("system", "services", _, "actions", _):
+            return key in ("timeout", "kill_after")
     return False
 
 

@@ -22,6 +22,9 @@ PEER_PORT = 2380
 LOCK_KEY = "lock"
 """The lock is held while this key exists. Its value is the owner."""
 
+ALREADY_COMPACTED = "required revision has been compacted"
+"""etcd's error for a compaction if nothing was written since the last one."""
+
 MAX_ERROR_BYTES = 200
 
 JsonObject = dict[str, Any]
@@ -42,6 +45,7 @@ class Etcd(System):
     programs: ClassVar[dict[str, str]] = {"etcd": "etcd-server"}
     ports = (CLIENT_PORT, PEER_PORT)
     workloads = ("key-value", "lock")
+    actions = ("compact", "defragment")
     failure_timeout_s = 1.0  # etcd's default election timeout.
     Options = EtcdOptions
     options: EtcdOptions
@@ -131,6 +135,23 @@ class Etcd(System):
         """Delete the key of the lock if this owner has created it."""
         is_owner = {"key": _encode(LOCK_KEY), "target": "VALUE", "value": _encode(owner)}
         self._transact(client, is_owner, {"requestDeleteRange": {"key": _encode(LOCK_KEY)}})
+
+    # Actions (etcd manual, "Maintenance"). They may take longer than a client of the workload waits.
+
+    def compact(self, client: HTTPConnection) -> None:
+        """Drop all history before the present revision, in the whole cluster, and wait until this member has."""
+        client.sock.settimeout(None)
+        revision = self._post(client, "kv/range", key=_encode(0))["header"]["revision"]
+        try:
+            self._post(client, "kv/compaction", revision=revision, physical=True)
+        except ConnectionError as error:
+            if ALREADY_COMPACTED not in str(error):
+                raise
+
+    def defragment(self, client: HTTPConnection) -> None:
+        """Rewrite this member's database file. The member serves nothing meanwhile."""
+        client.sock.settimeout(None)
+        self._post(client, "maintenance/defragment")
 
     # Requests
 

@@ -157,6 +157,8 @@ class System:
     """Supported workloads. The first is the default. Without any, the server can only stand beside an application."""
     queries: ClassVar[tuple[str, ...]] = ()
     """The kinds of queries that `query` answers, such as "sql"."""
+    actions: ClassVar[tuple[str, ...]] = ()
+    """Methods that take only a client, and do an administrator's step that is safe to repeat at any node."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
     elects: ClassVar[bool] = True
@@ -242,6 +244,10 @@ class System:
         arguments = [value for name, value in operation.items() if name not in ("type", "msg_id")]
         return method, arguments
 
+    def act(self, client: Any, name: str, timeout_s: float) -> None:  # noqa: ARG002 - the runner stops waiting.
+        """Do one of the `actions`."""
+        getattr(self, name)(client)
+
     def value_field(self, operation: str) -> str | None:
         """Return the field of the answer that holds an operation's value, or None if it has no value."""
         return VALUE_FIELDS.get(operation)
@@ -313,6 +319,12 @@ def load_system(kind: str) -> type[System]:
         raise BadInput(f"{kind}: {system.__name__} needs `ports`, a tuple such as (6379,).")
     if not isinstance(system.workloads, tuple):
         raise BadInput(f'{kind}: {system.__name__} needs `workloads`, a tuple such as ("key-value",).')
+    if not isinstance(system.actions, tuple) or not all(
+        callable(getattr(system, str(name), None)) for name in system.actions
+    ):
+        raise BadInput(
+            f'{kind}: `actions` of {system.__name__} must be a tuple that names methods, such as ("compact",).'
+        )
     return system
 
 

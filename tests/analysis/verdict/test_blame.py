@@ -20,6 +20,24 @@ def test_the_fault_before_the_first_wrong_read_is_blamed(culprit):
     assert judge_check("linearizable", run.recording).why.endswith(f"The damage appeared after {culprit}.")
 
 
+@pytest.mark.parametrize(
+    ("step_ends_ms", "read_ms", "blamed"),
+    [
+        ([1400, 2400], 1300, 'the action "compact" at n1'),
+        ([1400, 2400], 2300, "crash"),
+        ([2400], 2300, 'the action "compact" at n1, followed by crash'),
+    ],
+)
+def test_an_action_is_blamed_for_the_damage_of_its_own_step(step_ends_ms, read_ms, blamed):
+    run = RunBuilder(is_stepwise=True, workload="key-value")
+    run.call(100, 5, f="write", value=[0, 7]).call(read_ms, 5, f="read", value=[0, None])
+    run.fault(1000, 1200, "operator", keys={"command": "compact"}, targets=["n1"]).fault(2000, 2200, "crash")
+    for end_ms in step_ends_ms:
+        run.event(end_ms, "", "step_ended", "runner", fault="any", has_recovered=True)
+
+    assert judge_check("linearizable", run.recording).why.endswith(f"The damage appeared after {blamed}.")
+
+
 def end_steps(run):
     for kind, start_ms in FAULTS.items():
         run.fault(start_ms, start_ms + 500, kind, name=kind)

@@ -265,9 +265,9 @@ def test_the_default_plan_says_that_it_does_not_split_a_cluster():
     def left_out(*overrides):
         return list(default_plan(load_file(SHOP, catalogue(), overrides)).left_out)
 
-    assert left_out("system.services.api.replicas=3") == []
+    assert left_out("system.services.api.replicas=3") == ["operator"]
     peers = 'system.services.api.environment.PEERS="{peers:8080}"'
-    assert left_out("system.services.api.replicas=3", peers) == ["faults between the replicas of api"]
+    assert left_out("system.services.api.replicas=3", peers) == ["faults between the replicas of api", "operator"]
 
 
 def test_a_command_fault_takes_its_times_from_variables_but_keeps_its_words(monkeypatch):

@@ -341,7 +341,7 @@ class LimitReached(Problem, tag="limit-reached"):
 
 
 class CommandFailed(Problem, tag="command-failed"):
-    """A command from the experiment file failed."""
+    """A command or an action from the experiment file failed."""
 
 
 class PastNetwork(Problem, tag="past-network"):

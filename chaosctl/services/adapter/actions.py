@@ -1,0 +1,95 @@
+"""Does an administrator's action at this node: a command, a request, or a method of a server's class.
+
+The runner decides when an action is overdue, and does an upgrade by itself (deployment/actions.py).
+"""
+
+import signal
+import subprocess
+import sys
+import threading
+from io import BufferedReader
+from typing import cast
+
+import msgspec
+
+from chaosctl.experiment.placeholders import PID
+from chaosctl.node.messages import Act
+from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.adapter.guard import Guard
+from chaosctl.services.adapter.service_programs import ServicePrograms, folder_and_variables
+from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.support.masking import expand, mask, mask_bytes
+from chaosctl.support.process_tree import signal_group
+
+MAX_KEPT_BYTES = 64 * 1024
+"""The end of a command's output that goes into the node's log."""
+
+MAX_QUOTED_CHARS = 300
+"""The end of that which an error quotes."""
+
+MAX_DRAIN_S = 1.0
+"""A daemon that a command has left behind may keep its output open for ever."""
+
+
+class Actions(msgspec.Struct, frozen=True):
+    """The actions of one node."""
+
+    instructions: Instructions
+    driver: SystemDriver
+    programs: ServicePrograms
+    guard: Guard
+
+    def attempt(self, act: Act) -> str:
+        """Do an action, and return its error without secrets, or "" if it has succeeded."""
+        try:
+            if act.run:
+                self._run(expand(self.instructions.fill(act.run, {PID: self.programs.pid})), act.timeout)
+            else:
+                self.driver.act(act.name, act.timeout)
+        except (Refused, Indeterminate) as error:
+            return mask(str(error)) or type(error).__name__
+        return ""
+
+    def _run(self, command: list[str], timeout_s: float) -> None:
+        """Run a command as the node's program runs, and kill what it leaves behind. Raises Refused if it fails."""
+        folder, variables = folder_and_variables(self.driver.system)
+        try:
+            process = self.guard.run(
+                lambda: subprocess.Popen(
+                    command,
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.STDOUT,
+                    cwd=folder,
+                    env=variables,
+                    process_group=0,
+                )
+            )
+        except OSError as error:
+            raise Refused(f"its command cannot start: {error.strerror}") from error
+
+        tail = bytearray()
+        reader = threading.Thread(target=_keep_tail, args=(cast("BufferedReader", process.stdout), tail), daemon=True)
+        reader.start()
+        try:
+            status = process.wait(timeout_s)
+            problem = f"ended with status {status}" if status else ""
+        except subprocess.TimeoutExpired:
+            problem = f"did not end within {timeout_s:g} s"
+        signal_group(process.pid, signal.SIGKILL)
+        process.wait()
+        reader.join(MAX_DRAIN_S)
+
+        output = mask_bytes(bytes(tail)).decode(errors="replace")
+        if output:
+            print(output.rstrip(), file=sys.stderr)
+        if problem:
+            quoted = " ".join(output.split())[-MAX_QUOTED_CHARS:]
+            raise Refused(f"its command {problem}: {quoted}" if quoted else f"its command {problem}")
+
+
+def _keep_tail(output: BufferedReader, tail: bytearray) -> None:
+    with output:
+        while chunk := output.read1():
+            tail += chunk
+            del tail[:-MAX_KEPT_BYTES]

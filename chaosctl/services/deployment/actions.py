@@ -1,0 +1,107 @@
+"""Does an administrator's actions for `operator` faults, and waits for their end.
+
+    a request, `run`    the node's adapter does it, and reports the end
+    `start`             the runner restarts the node as a crash with SIGTERM does, with new instructions for its adapter
+
+An action that fails or is overdue has not tested what the file has asked for, so its event makes the verdict `unknown`.
+One that another fault's crash interrupts has not failed. Nor has an upgrade after which the node does not start: the
+checks judge that like any other restart.
+"""
+
+from collections.abc import Callable
+from itertools import count
+
+from chaosctl.analysis.history.event_types.runner import CommandFailed
+from chaosctl.node.messages import Act
+from chaosctl.runner.recording.clock import POLL_NS
+from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.services.adapter.driver import Instructions
+from chaosctl.services.experiment.model import ActionTable, ServiceExperiment
+from chaosctl.support.text import as_sentence, printable
+from chaosctl.support.units import NS_PER_S, to_ns
+
+REPORT_MARGIN_NS = 3 * NS_PER_S
+"""How long after an action's timeout the adapter may still report it, with its output."""
+
+MAX_ERROR_CHARS = 700
+
+
+class ServiceAdministrator:
+    """Implements `faults.control.Administrator`, which documents the methods."""
+
+    def __init__(self, parts: Parts[ServiceExperiment]) -> None:
+        self._system = parts.experiment.system
+        self._members = parts.members
+        self._clock = parts.clock
+        self._journal = parts.journal
+        self._numbers = count()
+
+    def fill(self, words: list[str], node: str) -> list[str]:
+        return Instructions.read(self._members.data_directory(node)).fill(words, {})
+
+    def is_upgrade(self, action: str, node: str) -> bool:
+        table = self._system.service_of(node).actions.get(action)
+        return bool(table and table.start)
+
+    def begin(self, action: str, node: str, when_ended: Callable[[], object]) -> bool:
+        table = self._system.service_of(node).actions.get(action)
+        if table is None:  # A trigger has chosen a node of another service.
+            return False
+        has_ended = self._upgrade(table, node) if table.start else self._ask_adapter(action, table, node)
+
+        def poll() -> None:
+            if has_ended():
+                when_ended()
+            else:
+                self._clock.call_at(self._clock.now_ns() + POLL_NS, poll)
+
+        self._clock.call_at(self._clock.now_ns() + POLL_NS, poll)
+        return True
+
+    def _upgrade(self, action: ActionTable, node: str) -> Callable[[], bool]:
+        """Restart a node with another command. Return the test of whether it is back, or has failed to come back."""
+        members, member = self._members, self._members.by_name[node]
+        old_incarnation = member.incarnation
+        members.terminate(node, action.kill_after)
+        instructions = Instructions.read(members.data_directory(node))
+        instructions.recipe.options["start"] = action.start_of(node)
+        instructions.write(members.data_directory(node))
+        members.restart(node)
+
+        def has_ended() -> bool:
+            if member.incarnation == old_incarnation:
+                return not member.is_about_to_restart  # A crash may have cancelled the restart.
+            return member.incarnation > old_incarnation + 1 or member.state != "starting" or not member.can_become_ready
+
+        return has_ended
+
+    def _ask_adapter(self, name: str, action: ActionTable, node: str) -> Callable[[], bool]:
+        """Send an action to a node. Return the test of whether it has ended, which also records a failure."""
+        member = self._members.by_name[node]
+        number, incarnation, own_exit_count = next(self._numbers), member.incarnation, member.own_exit_count
+        self._members.send_control(node, Act(number=number, name=name, run=action.run or [], timeout=action.timeout))
+        start_ns = self._clock.now_ns()
+
+        def has_ended() -> bool:
+            nonlocal start_ns
+            if member.state == "starting" and member.can_become_ready:  # The adapter begins once the node is ready.
+                start_ns = self._clock.now_ns()
+
+            if member.own_exit_count > own_exit_count:
+                error = "the node exited meanwhile"
+            elif member.incarnation != incarnation or not member.is_live:
+                error = ""
+            elif number in member.action_errors:
+                error = member.action_errors.pop(number)
+                error = "" if member.is_exiting else error  # A fault has asked the node to stop.
+            elif self._clock.now_ns() > start_ns + to_ns(action.timeout) + REPORT_MARGIN_NS:
+                error = f"it did not end within its `timeout` of {action.timeout:g} s"
+            else:
+                return False
+
+            if error:
+                why = as_sentence(f'Action "{name}" failed at {node}: {printable(error, MAX_ERROR_CHARS)}')
+                self._journal.event(CommandFailed, node=node, why=why)
+            return True
+
+        return has_ended

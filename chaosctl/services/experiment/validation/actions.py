@@ -1,0 +1,170 @@
+"""Semantic checks of an administrator's steps: the `actions` of a service, and the faults `operator` and `command`.
+
+What an action may be depends on who starts the node:
+
+    the service has      a request    run    start    a method of its class
+    start                yes          yes    yes
+    kind                              yes             yes
+    endpoints            yes
+    a container          yes                          yes, with a `kind`
+"""
+
+import re
+from collections.abc import Sequence
+
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, PID, node_placeholders
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.targets import Target, target_names
+from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.validation.scope import FOLLOWER, LEADER_TARGETS, Scope
+from chaosctl.services.experiment.connections import ports_of, transport_of
+from chaosctl.services.experiment.model import HTTP_METHODS, ActionTable, ServiceExperiment, ServiceSystem, ServiceTable
+from chaosctl.services.experiment.systems import PLACEHOLDER_KIND, SystemClass, find_system, system_loader
+from chaosctl.services.experiment.validation.requests import check_placeholders, check_request
+
+NAME_SYNTAX = re.compile(r"[A-Za-z][\w-]{0,39}", re.ASCII)
+"""The name of an action becomes part of the names of faults."""
+
+KEYS_BY_FORM = {
+    "a request": (*HTTP_METHODS, "body", "headers", "success", "same", "timeout"),
+    "`run`": ("run", "timeout"),
+    "`start`": ("start", "kill_after"),
+    "a built-in action": ("timeout",),
+}
+"""The keys that each form of action reads, beside `leave_out`."""
+
+
+def check_actions(
+    scope: Scope[ServiceExperiment],
+    service_name: str,
+    request_names: Sequence[str] = (),
+    server_class: SystemClass | None = None,
+) -> None:
+    """Report the errors in the actions of a service. `request_names` are the placeholders of its requests."""
+    service = scope.experiment.system.services[service_name]
+    for name, action in service.actions.items():
+        path = ("system", "services", service_name, "actions", name)
+        if scope.diagnostics.has_error_at(*path):
+            continue
+        if not NAME_SYNTAX.fullmatch(name):
+            problem = 'is not a valid name. Use letters, digits, "-" and "_", such as "take-snapshot".'
+            scope.diagnostics.add(path, problem, at_key=True)
+        elif problem := _form_error(name, action, service, server_class):
+            scope.diagnostics.add(path, problem, at_key=True)
+        else:
+            _check_keys(scope, action, service, request_names, path)
+
+
+def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target | None, path: KeyPath) -> None:
+    """Check that every node which an `operator` fault may choose has its action. `path` is that of the fault."""
+    system = scope.experiment.system
+    known = sorted({name for service in system.services.values() for name in service.actions})
+    if scope.diagnostics.has_error_at("system"):
+        return
+    if not known:
+        table = path_text(system.path_of(next(iter(system.services))))
+        scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
+    elif action not in known:
+        scope.diagnostics.add((*path, "command"), unknown_name_text("action", action, known))
+    elif lacking := [name for name in _targeted(system, target) if action not in system.services[name].actions]:
+        problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
+        scope.diagnostics.add((*path, "target"), problem)
+
+
+def check_command_fault(
+    scope: Scope[ServiceExperiment], words: list[str], target: Target | None, path: KeyPath
+) -> None:
+    """Check the placeholders in a program of a `command` fault, which runs outside the networks of the nodes."""
+    system = scope.experiment.system
+    if target is None:
+        for match in node_placeholders(words):
+            scope.diagnostics.add(path, f"{match[0]} needs a `target`, the node whose placeholders the command gets.")
+        return
+
+    has_servers = any(service.kind for service in system.services.values())
+    is_private = has_servers or system.compose or transport_of(scope.experiment) == "packets"
+    for match in node_placeholders(words):
+        if match["port"] and is_private:
+            advice = 'Declare an action with `run` or a request, and use kind = "operator".'
+            scope.diagnostics.add(path, f"cannot reach {match[0]}, which is in a private network. {advice}")
+    if not scope.diagnostics.has_error_at(*path) and not scope.diagnostics.has_error_at("system"):
+        check_placeholders(scope, words, scope.service_placeholders(), path)
+        for name in _targeted(system, target):
+            _check_ports(scope, words, system.services[name], path)
+
+
+def _forms(action: ActionTable) -> list[str]:
+    has_form = {"a request": action.path_by_method(), "`run`": action.run, "`start`": action.start}
+    return [form for form in has_form if has_form[form]]
+
+
+def _form_error(name: str, action: ActionTable, service: ServiceTable, server_class: SystemClass | None) -> str:
+    """Return why an action has no single form that suits its service, or ""."""
+    forms = _forms(action)
+    if len(forms) > 1:
+        return f"has {' and '.join(forms)}. Make an action of each."
+    if not forms:
+        return "" if service.kind == PLACEHOLDER_KIND else _built_in_error(name, server_class)
+    if service.kind and forms != ["`run`"]:
+        return f"cannot be {forms[0]} beside `kind`, which already describes the system. Use `run`."
+    if (service.endpoints or service.container) and forms != ["a request"]:
+        nodes = "a container" if service.container else "nodes that chaosctl did not start"
+        return f"cannot use {forms[0]} for {nodes}. Use a request, or a command fault."
+    return ""
+
+
+def _built_in_error(name: str, server_class: SystemClass | None) -> str:
+    """Return why an action without a form is no method of the server's class, or ""."""
+    if server_class is None:
+        return 'needs a request such as post = "/compact", or `run`, or `start`.'
+    if not server_class.actions:
+        return "needs `run`."
+    if name not in server_class.actions:
+        return f"{unknown_name_text('action', name, server_class.actions)} One of your own needs `run`."
+    return ""
+
+
+def _check_keys(
+    scope: Scope[ServiceExperiment],
+    action: ActionTable,
+    service: ServiceTable,
+    request_names: Sequence[str],
+    path: KeyPath,
+) -> None:
+    (form,) = _forms(action) or ["a built-in action"]
+    for key in action.model_dump(exclude_defaults=True, warnings=False):
+        if key not in (*KEYS_BY_FORM[form], "leave_out"):
+            scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
+
+    addresses = () if service.kind else scope.service_placeholders()
+    if action.run:
+        check_placeholders(scope, action.run, (PID, *addresses), (*path, "run"))
+        _check_ports(scope, action.run, service, (*path, "run"))
+    elif action.start:
+        check_placeholders(scope, action.start, addresses, (*path, "start"))
+    elif action.path_by_method():
+        check_request(scope, action, request_names, path)
+
+
+def _check_ports(scope: Scope[ServiceExperiment], words: list[str], service: ServiceTable, path: KeyPath) -> None:
+    """Report an address at which no program of the service listens."""
+    if service.kind and not find_system(service.kind, scope.catalogue):
+        return
+    upgrades = {name: action for name, action in service.actions.items() if action.start}
+    programs = service.model_copy(update={"actions": upgrades})
+    ports = ports_of(programs, scope.experiment.system, system_loader(scope.catalogue))
+    for match in node_placeholders(words):
+        if match["word"] in ADDRESS_WORDS and match["port"] and int(match["port"]) not in ports:
+            valid = f" Valid: {join_names([str(port) for port in ports])}." if ports else ""
+            scope.diagnostics.add(path, f"{match[0]} names a port that the service does not have.{valid}")
+
+
+def _targeted(system: ServiceSystem, target: Target | None) -> list[str]:
+    """Return the services from whose nodes a target may choose."""
+    replicas = system.replicas()
+    electing = [name for name in replicas if system.services[name].leader]
+    services: list[str] = []
+    for word in target_names(target):
+        named = [name for name, nodes in replicas.items() if word == name or word in nodes]
+        services += named or (electing if word in (*LEADER_TARGETS, FOLLOWER) and electing else replicas)
+    return list(dict.fromkeys(services))
