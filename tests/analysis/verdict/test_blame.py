@@ -45,6 +45,14 @@ def end_steps(run):
     return run
 
 
+def test_the_key_that_showed_the_damage_first_decides_the_blame():
+    run = RunBuilder(is_stepwise=True, workload="key-value")
+    run.call(100, 5, f="write", value=[0, 7]).call(200, 5, f="write", value=[1, 8])
+    run.call(1700, 5, f="read", value=[1, None]).call(3700, 5, f="read", value=[0, None])
+
+    assert judge_check("linearizable", end_steps(run).recording).why.endswith("The damage appeared after partition.")
+
+
 def test_the_fault_before_the_first_repeated_delivery_is_blamed():
     run = RunBuilder(is_stepwise=True, workload="queue")
     run.call(100, 5, f="enqueue", value=1).call(200, 5, f="enqueue", value=2)

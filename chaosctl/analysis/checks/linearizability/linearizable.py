@@ -9,7 +9,7 @@ The problem is NP-complete, so every search has a budget of *configurations*, th
 budget runs out and no other key has a violation, the result is unknown.
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 from chaosctl.analysis.checks.check import Timing
@@ -24,7 +24,9 @@ from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation
 from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.search import SearchResult
 from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
+from chaosctl.analysis.checks.linearizability.shrink import shortest_invalid_prefix
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
@@ -86,7 +88,10 @@ class Linearizable:
 def judge_objects(
     recording: Recording, objects: Objects, model: Model, budgets: tuple[int, ...] = BUDGETS
 ) -> CheckResult:
-    """Return the first violation among the objects of a recording, or else whether all of them could be decided."""
+    """Return the first violation among the objects of a recording, or else whether all of them could be decided.
+
+    In a stepwise run, that is the earliest one, because the fault before it gets the blame.
+    """
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, steps.values()))
@@ -95,13 +100,19 @@ def judge_objects(
     undecided = dict(steps)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
     for budget in budgets:
+        violations = {}
         for key in list(undecided):
             result = decide_linearizability(steps[key], models_by_key[key], min(budget, remaining_budget))
             remaining_budget = max(0, remaining_budget - result.configurations)
             if result.is_linearizable is False:  # None means that the budget ran out.
-                return explain_violation(key, objects[key], steps[key], models_by_key[key], result)
-            if result.is_linearizable:
+                violations[key] = result
+                if not recording.info.is_stepwise:
+                    break
+            elif result.is_linearizable:
                 del undecided[key]
+        if violations:
+            key = _earliest(violations, steps, models_by_key)
+            return explain_violation(key, objects[key], steps[key], models_by_key[key], violations[key])
 
     if undecided:
         keys = ", ".join(value_text(key) for key in list(undecided)[:MAX_NAMED_KEYS])
@@ -113,6 +124,18 @@ def judge_objects(
         return too_few_operations(recording, _why_nothing_compared(model), operations=operation_count)
     why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
+
+
+def _earliest(
+    violations: dict[Hashable, SearchResult], steps: dict[Hashable, list[Step]], models: Mapping[Hashable, Model]
+) -> Hashable:
+    """Return the key whose history was the first to become invalid."""
+
+    def last_row(key: Hashable) -> float:
+        prefix = shortest_invalid_prefix(steps[key], models[key], violations[key])
+        return max(step.end_row for step in prefix if step.return_row is not None)
+
+    return min(violations, key=last_row) if len(violations) > 1 else next(iter(violations))
 
 
 # The input of the search.
