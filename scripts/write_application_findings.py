@@ -9,7 +9,6 @@ Each version is installed into a folder of its own below .venv: with pip, with n
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tomllib
@@ -20,6 +19,7 @@ from typing import Any
 import msgspec
 from write_findings import ROOT, repeat_all, write
 
+from chaosctl.services.linux.programs import find_program, program_version
 from chaosctl.support.text import safe_name
 
 FOLDER = ROOT / "examples" / "findings"
@@ -36,6 +36,7 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
     npm: list[str] = []
     conda: list[str] = []
     control: list[str] = []
+    installed_control: str = ""
     source: str = ""
 
     @property
@@ -78,15 +79,19 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
         if _run(name, finding, finding.control)[0] != "pass":
             return None
         control = f"`{finding.control[0]}`: pass"
+    elif program := finding.installed_control:
+        if _run(name, finding, [])[0] != "pass":
+            return None
+        control = f"`{program}` {program_version(find_program(program), '--version')}: pass"
     source = f"[{'#'.join(finding.source.split('/')[-3::2])}]({finding.source})" if finding.source else "none known"
     return [f"`{name}`", f"`{packages[0]}`", shown.replace("*", "\\*"), control, source]
 
 
 def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[str]]:
-    """Return the verdict on one version, and all sentences that explain it."""
-    print(f"{name}, {packages[0]} ...", end=" ", file=sys.stderr, flush=True)
+    """Return the verdict on one version, and all sentences that explain it. No `packages` means the installed one."""
+    print(f"{name}, {packages[0] if packages else 'as installed'} ...", end=" ", file=sys.stderr, flush=True)
     command = [sys.executable, "-m", "chaosctl", *finding.command, "--json", str(FOLDER / name / f"{name}.toml")]
-    environment = finding.install(packages)
+    environment = finding.install(packages) if packages else None
     result = subprocess.run(command, cwd=ROOT, env=environment, check=False, capture_output=True, text=True)
     if not result.stdout:
         print(result.stderr.strip(), file=sys.stderr)
@@ -104,7 +109,8 @@ def _sentences(finding: dict[str, Any]) -> list[str]:
 
 
 def _missing_software(_name: str, finding: Finding) -> str:
-    return "" if shutil.which(finding.installer) else f"needs {finding.installer}"
+    missing = [name for name in (finding.installer, finding.installed_control) if name and not find_program(name)]
+    return f"needs {' and '.join(missing)}" if missing else ""
 
 
 def main(word: str = "") -> None:
