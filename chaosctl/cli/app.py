@@ -56,6 +56,7 @@ SEARCHES_HELP = """\
 Which search to use:
   sweep          any system: how often do the faults of your file break it?
   sweep --swarm  a pattern: is there a bug that takes many faults to show?
+  run --time     a service: is there a bug that takes many faults to show?
   explore        an application or a pattern: does it survive each fault?
   verify         a pattern: does any order of a few events break it?
 """

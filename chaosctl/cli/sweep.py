@@ -88,6 +88,7 @@ def sweep(
     The exit code is 4 if a seed may have found a bug, or if more than 5 % of the seeds are unknown (--swarm: 40 %).
 
     With --swarm, it searches a pattern for bugs with faults of its own, and names the steps that never occurred.
+    For a service, use `chaosctl run --time` instead.
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
@@ -98,6 +99,9 @@ def sweep(
     plans = load_plans(
         experiments, seed=first_seed, overrides=overrides or [], simulate=True if must_simulate else None
     )
+    for name, plan in zip(experiments, plans, strict=True):
+        if swarm and (why_not := plan.subject.why_no_swarm(Path(name))):
+            raise BadInput(f"{name}: --swarm: {why_not}")
     baselines = read_baselines(experiments, overrides or []) if baseline else []
     limit_s = None if seconds is None else parse_seconds("--time", seconds)
     worker_count = workers or core_count()

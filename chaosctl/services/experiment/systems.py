@@ -44,9 +44,7 @@ def replace_own_kinds(data: TomlTable) -> None:
     """Put PLACEHOLDER_KIND in the place of each file of the user in a parsed file, so that none is executed."""
     for service in service_tables(data["system"]).values():
         if is_user_file(service.get("kind")):
-            # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
-            service.update(kind=PLACEHOLDER_KIND, options={})
-            data["swarm"] = {}
+            service.update(kind=PLACEHOLDER_KIND, options={})  # The placeholder has no options.
 
 
 class _PlaceholderSystem(System):
