@@ -43,6 +43,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.searches import sweep_text
 from chaosctl.runner.folders import expand_folders
+from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import simulation_pool
@@ -88,7 +89,7 @@ def sweep(
     The exit code is 4 if a seed may have found a bug, or if more than 5 % of the seeds are unknown (--swarm: 40 %).
 
     With --swarm, it searches a pattern for bugs with faults of its own, and names the steps that never occurred.
-    For a service, use `chaosctl run --time` instead.
+    For a service, use chaosctl run --time instead.
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
@@ -99,9 +100,8 @@ def sweep(
     plans = load_plans(
         experiments, seed=first_seed, overrides=overrides or [], simulate=True if must_simulate else None
     )
-    for name, plan in zip(experiments, plans, strict=True):
-        if swarm and (why_not := plan.subject.why_no_swarm(Path(name))):
-            raise BadInput(f"{name}: --swarm: {why_not}")
+    if swarm:
+        _require_swarm_possible(plans, experiments)
     baselines = read_baselines(experiments, overrides or []) if baseline else []
     limit_s = None if seconds is None else parse_seconds("--time", seconds)
     worker_count = workers or core_count()
@@ -143,6 +143,12 @@ def sweep(
         if as_json or comparison.verdict == "pass":  # The text of the others is already printed.
             print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
+
+
+def _require_swarm_possible(plans: list[Plan], names: list[str]) -> None:
+    for name, plan in zip(names, plans, strict=True):
+        if why_not := plan.subject.why_no_swarm(Path(name)):
+            raise BadInput(f"{name}: --swarm: {why_not}")
 
 
 def _origin(name: str, overrides: list[str], options: SweepOptions, *, baseline: bool) -> Origin:

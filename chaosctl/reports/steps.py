@@ -77,7 +77,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
     # The demand has the operations that count for availability. `attributed_time_ns` is normally when one was
     # scheduled. If it was under way when a fault began, and suffered from it, it counts from the start of that fault.
     demand = demand_of(recording)
-    ineffective = _faults_without_traffic(recording)
+    ineffective = ineffective_faults(recording)
     unreadable_ns = _unreadable_since_ns(recording)
     step: list[FaultPeriod] = []  # One fault, or a pair.
     for fault in demand.phases.faults:
@@ -143,9 +143,16 @@ def _unreadable_since_ns(recording: Recording) -> int:
     return min((calls[0].invoked.time for calls in failed_to_the_end), default=END_OF_TIME)
 
 
-def _faults_without_traffic(recording: Recording) -> list[str]:
-    """Return the names of the faults that met no traffic."""
-    return [row.name for row in recording.faults if recording.info.is_stepwise and row.met_no_traffic]
+def ineffective_faults(recording: Recording) -> dict[str, str]:
+    """Return why faults of a stepwise run have tested nothing, by name, unless that leaves the verdict unknown."""
+    info = recording.info
+    reasons = {}
+    for row in recording.faults if info.is_stepwise else ():
+        if row.met_no_traffic:
+            reasons[row.name] = "chaosctl saw no traffic between these nodes"
+        elif info.has_drawn_faults and (row.phase == "never" or (row.phase == "healed" and not row.touched)):
+            reasons[row.name] = row.why or "it had no effect"
+    return reasons
 
 
 def _results_text(calls: list[Call]) -> str:
@@ -181,8 +188,8 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         takeover_s, length_s = lengthened[-1].takeover_ns / NS_PER_S, lengthened[-1].length_ns / NS_PER_S
         yield f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s."
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
-    for name in _faults_without_traffic(recording):
-        faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
+    for name, why in ineffective_faults(recording).items():
+        faults_by_reason[why].append(name)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)
     for why, faults in faults_by_reason.items():

@@ -17,7 +17,7 @@ import msgspec
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
-from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
 from chaosctl.analysis.verdict.machine import slowdown_advised
@@ -68,6 +68,8 @@ class Story(msgspec.Struct, frozen=True):
     """Sentences about the faults and operations that the run left out."""
     metrics: tuple[Highlight, ...]
     next_command: str
+    reproduce_command: str = ""
+    """Runs the steps up to the one that caused the failure, if `run --time` has saved them."""
 
     @property
     def tone(self) -> str:
@@ -87,6 +89,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
     verdict = run.verdict
     steps = tuple(step_rows(run.recording))
     is_counterexample = run.recording.info.is_counterexample  # It has neither the faults of its file nor true times.
+    reproduction = run.folder / REPRODUCTION_FILE
     return Story(
         verdict=verdict.verdict if verdict is not None else "broken",
         name=printable(run.recording.info.experiment),
@@ -99,6 +102,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         not_tried=tuple(untested_notes(run.recording)),
         metrics=() if is_counterexample else tuple(highlights_of(run)),
         next_command=_next_command(run, report_options),
+        reproduce_command=rerun_command(reproduction) if reproduction.is_file() else "",
     )
 
 

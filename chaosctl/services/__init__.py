@@ -19,7 +19,8 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
     traffic/      reads the protocols that pass the proxy, so that a fault can aim at a `COMMIT`
     requests/     sends the user's own requests, and watches their effects
 
-`backends/` stands apart: it puts a real database or broker below a built-in pattern.
+`backends/` stands apart: it puts a real database or broker below a built-in pattern. `series.py` makes the many runs of
+`chaosctl run --time`.
 
 Start reading at `deployment/subject.py`. The core finds that class and `ServicesScope` in `SUBJECTS`, and imports
 nothing from here. The keys of the TOML file are in `experiment/model.py` of this package.

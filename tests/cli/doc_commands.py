@@ -130,6 +130,8 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *arguments = words
+    if name == "run":
+        arguments = _without_option(arguments, "--time")
     applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
     if applications:
         return ["validate", *applications]

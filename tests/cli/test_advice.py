@@ -24,7 +24,7 @@ PRINTED_BY = COMMAND_FILES | {
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",
-    "cli/app.py": "sweep",  # The help names `sweep --swarm`.
+    "cli/app.py": "sweep",  # The help names `sweep --swarm` and `run --time`.
     "cli/topics.py": "compare",  # Its options are parts of `compare` commands.
     "services/compose/services.py": "run validate sweep explore compare",
     "experiment/toml/diagnostics.py": "run validate sweep explore compare",

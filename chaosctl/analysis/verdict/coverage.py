@@ -100,8 +100,9 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
 
     The verdict shows the first gap, so causes come before their consequences.
 
-    A run whose faults a swarm has drawn (`is_drawn`) has no author who meant each of them, and measures nothing against
-    the time before them. It is enough that one fault had an effect, and that the system served.
+    A run whose faults were drawn (`is_drawn`) has no author who meant each of them. It is enough that one fault had an
+    effect, and that the system served. Only a stepwise one must have been steady before its faults, because a swarm
+    measures nothing against that time.
 
     If the run `is_stopped`, its file is not blamed for what is untested, because the rest might have tested it.
     """
@@ -111,6 +112,7 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
         untested_gaps = [CoverageGap(OVERLOADED, overload)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
+        untested_gaps += _gaps("unsteady", why_not_steady(recording) if recording.info.is_stepwise else ())
     else:
         untested_gaps += [*_gaps_of_ineffective_faults(recording), *_gaps("unsteady", why_not_steady(recording))]
     if is_stopped:
@@ -166,7 +168,7 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
 def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
     if not any(row.touched for row in recording.faults):
         yield "No fault of this seed had an effect."
-    if not any(row.type == "ok" for row in recording.operations):
+    if recording.info.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield "No operation succeeded with this seed."
 
 

@@ -95,6 +95,8 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     sign = UNICODE.verdicts.get(story.verdict, "!")
     yield f"## {sign} {story.label}: {escape(distinct_name(story.name, run.folder))} ({story.expectation})"
     sentences = [*story.reasons, f"Tested: {story.tested}"]
+    if story.reproduce_command:
+        sentences.append(f"Reproduce: {story.reproduce_command}")
     yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
 
     if story.verdict == "fail" and (diagram := diagram_of(run)):

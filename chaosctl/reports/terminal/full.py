@@ -124,6 +124,8 @@ def _opening_section(
     parts.append("")
     if story.metrics:
         parts.append(highlights_table(story, width))
+    if story.reproduce_command:
+        parts.append(unwrapped_line(f"  Reproduce: {story.reproduce_command}"))
     next_step = f"Next: {story.next_command}"
     parts.append(paragraph_of(next_step, width) if wrap_command else unwrapped_line(f"  {next_step}"))
     return Group(*parts)

@@ -86,14 +86,17 @@ class ExperimentSummary(NamedTuple):
         )
 
 
-def render(run: StoredRun, console: Console) -> None:
-    """Print a run and its comparison with a baseline in at most SCREEN_ROWS rows."""
+def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
+    """Print a run and its comparison with a baseline in at most SCREEN_ROWS rows.
+
+    After a pass, it suggests the `longer_command`.
+    """
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     if run.unmet_baseline and run.verdict is not None and run.verdict.as_expected:
         sections = _unmet_baseline_sections(run.unmet_baseline, symbols, width)
     else:
-        sections = _run_sections(run, symbols, width)
+        sections = _run_sections(run, symbols, width, longer_command)
     _print_fitted(list(sections), console)
 
 
@@ -137,7 +140,7 @@ class _Section(NamedTuple):
     """It is also left out if that more important section is shown."""
 
 
-def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Section]:
+def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: str) -> Iterator[_Section]:
     story = story_of(run, report_options=())
     yield _Section(_Priority.VERDICT, [headline(story, symbols)])
     yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
@@ -167,6 +170,10 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
         yield _Section(_Priority.METRICS, [Group("", highlights_table(story, width))])
     if refusals := refusals_note(run.recording, only_notable=True):
         yield _Section(_Priority.METRICS, _sentence_versions([refusals], width))
+    if story.reproduce_command:
+        yield _Section(_Priority.NEXT, [unwrapped_line(f"  Reproduce: {story.reproduce_command}")])
+    if longer_command and story.verdict == "pass":
+        yield _Section(_Priority.NEXT, [unwrapped_line(f"  More faults: {longer_command}")])
     yield _Section(_Priority.NEXT, [unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)

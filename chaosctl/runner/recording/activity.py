@@ -27,8 +27,9 @@ class Activity:
         self._awaited: str | Callable[[], str] = ""
         self._since_ns, self._limit_ns = self._now_ns(), length_ns
 
-    def begin_step(self, number: int, count: int, fault: str) -> None:
-        self.begin(f"step {number} of {count}, {printable(fault)}")
+    def begin_step(self, number: int, count: int | None, fault: str) -> None:
+        """Enter a step. There is no `count` if the clock decides how many there are."""
+        self.begin(f"step {number}{f' of {count}' if count else ''}, {printable(fault)}")
         self.on_step(self._phase)
 
     def wait_for(self, awaited: str | Callable[[], str], timeout_ns: int = 0) -> None:

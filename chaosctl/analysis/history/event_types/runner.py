@@ -200,6 +200,8 @@ class StepEnded(RunnerEvent):
     has_recovered: bool = False
     held_back: tuple[str, ...] = ()
     """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
+    number: int = 0
+    """Counts the steps of the file from 1. Faults that begin together are one step."""
 
 
 class StepRepeated(RunnerEvent):

@@ -11,6 +11,7 @@
                 experiment.toml, run.json, origin.json                            what ran
                 history.jsonl, events.jsonl.gz, messages.jsonl.gz, faults.jsonl   what happened
                 verdict.json, metrics.json, baseline.json                         what follows from it
+                reproduction.toml                                                 after a failure in `run --time`
 
 `run_lookup.py` finds a run in this layout, and `stored_run.py` reads a whole one.
 
@@ -41,6 +42,7 @@ SCHEMA_VERSION = 1
 """The version of the JSON that commands print. It rises when a key is removed or changes its meaning."""
 
 EXPERIMENT_FILE = "experiment.toml"
+REPRODUCTION_FILE = "reproduction.toml"
 RUN_FILE = "run.json"
 ORIGIN_FILE = "origin.json"
 VERDICT_FILE = "verdict.json"
@@ -85,7 +87,7 @@ def create_run_folder(results: Path, experiment: str, seed: int, started: str) -
         folder = _create_unique_folder(parent, stem)
     except OSError as error:
         raise cannot_write(parent, error) from error
-    _point_latest_at(folder)
+    point_latest_at(folder)
     return folder
 
 
@@ -114,7 +116,7 @@ def _create_unique_folder(parent: Path, stem: str) -> Path:
             return folder
 
 
-def _point_latest_at(folder: Path) -> None:
+def point_latest_at(folder: Path) -> None:
     """Replace `latest` atomically. On file systems without links, it is a text file with the folder's name."""
     latest = folder.parent / LATEST_LINK
     temporary = folder.parent / f".{LATEST_LINK}-{folder.name}"

@@ -1,0 +1,245 @@
+"""The steps that `chaosctl run --time` draws from a seed, after the default plan has passed.
+
+The default plan tries each fault once, in one order. Most published bugs of clusters need a certain history instead,
+such as a node that lags, and then a restart of those that are ahead. So a run draws its steps from three sources:
+
+- the default plan, with the nodes in another order. That brings the actions, and the faults of an application;
+- `_Replicas`: faults among the replicas of a service, modelled on Jepsen's analyses and on post-mortems;
+- `_restart_behind_link`: a crash of one service of an application, while a link is disturbed.
+
+A correct system survives each step, because each one ends, and loses nothing that was synced. The plan's `left_out`
+applies too. It selects by name and kind, so a step that needs a promise has the name of the plan's step that needs it.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from random import Random
+
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.experiment.targets import TargetEntry
+from chaosctl.experiment.values import Range
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import Delay, Reset
+from chaosctl.faults.node_faults import Crash, Disk, Pause
+from chaosctl.faults.partition import Partition
+from chaosctl.node.pattern import majority
+from chaosctl.node.seeds import random_stream
+from chaosctl.services.experiment.connections import has_peers
+from chaosctl.services.experiment.default_plan import (
+    FAILOVER_S,
+    FIRST_FAULT_AT_S,
+    GAP_S,
+    HEAD_START_S,
+    MAX_DELAY_S,
+    ONLY_BETWEEN_SERVICES,
+    OUTAGE_S,
+    UnscheduledFault,
+    schedule,
+    unscheduled_plan,
+)
+from chaosctl.services.experiment.model import ServiceExperiment
+
+QUICK_S = Range(0.02, 0.4)
+"""A node that is down for this long is back before the others miss it."""
+
+NOTICED_S = Range(0.7 * FAILOVER_S, 1.5 * FAILOVER_S)
+"""The run fits those from `FAILOVER_S` on to the measured takeover. A shorter one may end amid an election."""
+
+LAG_S = Range(OUTAGE_S / 2, OUTAGE_S)
+"""A node that is away for this long has much to catch up on, and its peers may have given up on it."""
+
+LAG_SHARE = 0.1
+"""The share of the faults of a minority that last for `LAG_S`. They are rare, because they use up the time."""
+
+WEIGHTS = (1, 1, 4)
+"""Each run gives each kind of step one of these weights. A bug may need the same step several times, which an even
+mix would rarely bring: see Groce et al., "Swarm Testing" (2012)."""
+
+PLAN_SHARE = 0.3
+"""The share of steps that come from the default plan, if the system also has replicas."""
+
+REPEAT_SHARE = 0.3
+"""The chance that a step with a crash is followed by one of the same kind. That hits the leader that was just elected,
+or shows what the first recovery has damaged."""
+
+
+def draw_steps(
+    experiment: ServiceExperiment, seed: int, length_s: float, *, elects: bool, stretch: float = 1
+) -> list[Fault]:
+    """Return stepwise faults whose times fill at least `length_s`, or [] if the system can have no fault.
+
+    Each name ends with the number of its step. If the system `elects` a leader, many faults aim at that node.
+    All times are multiplied by `stretch`.
+    """
+    random = random_stream(seed, "steps")
+    left_out = left_out_of_draw(experiment, elects=elects)
+    weights: dict[str, int] = {}
+    steps: list[UnscheduledFault] = []
+    previous_name = ""
+    while not steps or FIRST_FAULT_AT_S + sum(step.step_length_s + GAP_S for step in steps) < length_s / stretch:
+        of_plan, others = _candidates(experiment, random, elects=elects)
+        others = [step for step in others if not step.is_among(left_out)]
+        repetitions = [step for step in (*of_plan, *others) if step.crashes and step.name == previous_name]
+        takeovers = [step for step in of_plan if step.fault.is_failover()]
+        if takeovers and not steps:  # The run measures the first takeover, and fits its later faults to it.
+            choices = takeovers
+        elif repetitions and random.random() < REPEAT_SHARE:
+            choices = repetitions
+        else:
+            choices = of_plan if not others or (of_plan and random.random() < PLAN_SHARE) else others
+        if not choices:
+            return []
+        (step,) = random.choices(choices, [weights.setdefault(each.name, random.choice(WEIGHTS)) for each in choices])
+        previous_name = step.name
+        steps.append(_numbered(step, len(steps) + 1))
+    return schedule(steps, stretch)
+
+
+def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
+    """Return the reason for each fault that is never drawn, by its name or kind."""
+    _, left_out = unscheduled_plan(experiment, elects=elects)
+    if "crash-all" in left_out:
+        left_out["restart-majority"] = left_out["crash-all"]
+    return {name: why for name, why in left_out.items() if why != ONLY_BETWEEN_SERVICES}
+
+
+def _candidates(
+    experiment: ServiceExperiment, random: Random, *, elects: bool
+) -> tuple[list[UnscheduledFault], list[UnscheduledFault]]:
+    """Return the default plan's steps and the other ones, each with newly drawn nodes and times."""
+    system = experiment.system.shuffled(random)
+    nodes = system.node_names()
+    of_plan, _ = unscheduled_plan(experiment.model_copy(update={"system": system}), elects=elects)
+
+    others: list[UnscheduledFault] = []
+    if len(system.services) > 1 or system.compose:
+        others += _restart_behind_link(of_plan, random)
+        for name, replicas in system.replicas().items():
+            service = system.services[name]
+            if len(replicas) > 1 and not (service.stub or service.leave_out):
+                cluster = _Replicas(replicas, random, is_alone=False)
+                others += cluster.crashes()
+                others += [*cluster.network_faults(), *cluster.combinations()] if has_peers(service) else []
+    elif len(nodes) > 1:
+        cluster = _Replicas(nodes, random, is_alone=True)
+        others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
+        if elects:
+            others += cluster.faults_of_leader()
+            others += [step for step in of_plan if step.fault.is_failover()]
+    return of_plan, others
+
+
+@dataclass(frozen=True)
+class _Replicas:
+    """The steps among two or more replicas. Where a step needs only some `nodes`, it takes the first ones."""
+
+    nodes: list[str]
+    random: Random
+    is_alone: bool
+    """Whether the system has no other nodes. Otherwise a partition must leave the links to those alone."""
+
+    def network_faults(self) -> Iterator[UnscheduledFault]:
+        first, second, *rest = self.nodes
+        yield _step("isolate-minority", self._isolation(), self._absence_s())
+        yield _step("cut-one-way", self._one_way(first, second), self._noticed_s())
+        if rest:
+            yield _step("cut-link", Partition(shape="link", source=first, dest=second), self._noticed_s())
+            yield _step("mute-node", self._one_way(first, [second, *rest]), self._noticed_s())
+            yield _step("deafen-node", self._one_way([second, *rest], first), self._noticed_s())
+        if self.is_alone and len(self.nodes) > 3:  # Of three nodes, both are a cut link.
+            yield _step("bridge", Partition(shape="bridge", target=first), self._noticed_s())
+            yield _step("ring", Partition(shape="ring"), self._noticed_s())
+
+        share = self.random.choice((0.02, 0.1, 0.3))
+        yield _step("flaky-links", Reset(source=[*self.nodes], dest=[*self.nodes], probability=share), FAILOVER_S)
+        yield self._delay(first, [second, *rest])
+        pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": HEAD_START_S * self.is_alone})
+        yield _step("pause-minority", pause, self._absence_s())
+
+    def crashes(self) -> Iterator[UnscheduledFault]:
+        yield self._restart("restart-node", self.nodes[0])
+        yield _step("crash-minority", Crash(target=[*self._minority()]), self._absence_s())
+        yield self._restart("restart-majority", [*self._majority()])
+        yield self._restart("crash-all", [*self.nodes])
+
+    def combinations(self) -> Iterator[UnscheduledFault]:
+        """Yield restarts beside a node that lags. It has an old log, and they must remember why it may not lead."""
+        for target in (self.nodes[-1:], self._majority(), self.nodes):
+            restart = self._restart("restart-in-partition", [*target])
+            yield _step("partition-for-restart", self._isolation(), self._noticed_s(), during=restart)
+        first, second, *rest = self.nodes
+        if rest:  # One node may then vote for both ends of the link.
+            cut = Partition(shape="link", source=first, dest=second)
+            restart = self._restart("restart-in-partition", [*rest])
+            yield _step("partition-for-restart", cut, self._noticed_s(), during=restart)
+
+    def power_cuts(self, plan: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
+        """Yield the plan's power cuts, also the one before the syncs, for only some of the nodes."""
+        cut = Crash(target=[*self.random.choice((self._minority(), self._majority()))], disk=POWER_CUT)
+        yield _step("power-cut", cut, QUICK_S.draw(self.random))
+        for step in plan:
+            if step.during and isinstance(step.fault, Disk):
+                yield step._replace(during=step.during._replace(fault=cut))
+
+    def faults_of_leader(self) -> Iterator[UnscheduledFault]:
+        """Yield faults that demand no takeover."""
+        yield self._restart("restart-leader", "leader")
+        yield self._restart("restart-follower", "follower")
+        yield _step("mute-leader", Partition(shape="one-way", source="leader"), self._noticed_s())
+        yield _step("deafen-leader", Partition(shape="one-way", dest="leader"), self._noticed_s())
+        if len(self.nodes) > 2:
+            lag = Partition(shape="isolate", target="follower")
+            restart = self._restart("restart-in-partition", "leader")
+            yield _step("partition-for-restart", lag, self._noticed_s(), during=restart)
+        if len(self.nodes) > 4:
+            split = Partition(groups=[["leader", "follower"], ["rest"]])
+            yield _step("isolate-leader-with-follower", split, self._noticed_s())
+
+    def _minority(self) -> list[str]:
+        """Of two nodes, one counts as the minority."""
+        largest = max(1, len(self.nodes) - majority(len(self.nodes)))
+        return self.nodes[: self.random.randint(1, largest)]
+
+    def _majority(self) -> list[str]:
+        """It has no node of a `_minority`, unless there are only two."""
+        return self.nodes[-majority(len(self.nodes)) :]
+
+    def _isolation(self) -> Partition:
+        minority = self._minority()
+        rest = self.nodes[len(minority) :]
+        if self.is_alone:
+            return Partition(groups=[[*minority], [*rest]])
+        return Partition(shape="link", source=[*minority], dest=[*rest])
+
+    def _one_way(self, source: str | list[TargetEntry], dest: str | list[TargetEntry]) -> Partition:
+        return Partition(shape="one-way", source=source, dest=dest)
+
+    def _delay(self, source: str, dest: list[TargetEntry]) -> UnscheduledFault:
+        """Return a slow link: from a delay that only reorders messages, to one after which their terms are old."""
+        amount_s = round(MAX_DELAY_S * 10 ** self.random.uniform(-2, 0), 3)
+        return _step("slow-node", Delay(source=source, dest=dest, amount=Range(amount_s, amount_s)), self._noticed_s())
+
+    def _restart(self, name: str, target: str | list[TargetEntry]) -> UnscheduledFault:
+        return _step(name, Crash(target=target), QUICK_S.draw(self.random))
+
+    def _noticed_s(self) -> float:
+        return NOTICED_S.draw(self.random)
+
+    def _absence_s(self) -> float:
+        return (LAG_S if self.random.random() < LAG_SHARE else NOTICED_S).draw(self.random)
+
+
+def _restart_behind_link(plan: Sequence[UnscheduledFault], random: Random) -> Iterator[UnscheduledFault]:
+    """Yield each partition and delay of an application's plan with one of its quick crashes."""
+    crashes = [step for step in plan if isinstance(step.fault, Crash) and step.length_s <= QUICK_S.high]
+    for step in plan:
+        if crashes and isinstance(step.fault, Partition | Delay) and not (step.during or step.fault.is_failover()):
+            yield step._replace(during=random.choice(crashes))
+
+
+def _step(name: str, fault: Fault, length_s: float, during: UnscheduledFault | None = None) -> UnscheduledFault:
+    return UnscheduledFault(name, fault, length_s, rank=0, during=during)
+
+
+def _numbered(step: UnscheduledFault, number: int) -> UnscheduledFault:
+    return step._replace(name=f"{step.name}-{number}", during=step.during and _numbered(step.during, number))

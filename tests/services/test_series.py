@@ -1,0 +1,180 @@
+"""`chaosctl run --time` goes on after a pass or an unknown run, and stops at a failure, which it can reproduce."""
+
+import json
+import os
+import signal
+from copy import copy
+from functools import partial
+from pathlib import Path
+from shutil import copytree
+
+import pytest
+from msgspec.structs import replace
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.files.findings import Verdict
+from chaosctl.cli import run as run_module
+from chaosctl.cli.app import app
+from chaosctl.cli.running import run_one
+from chaosctl.experiment.load import load_file
+from chaosctl.faults.node_faults import Crash, Pause
+from chaosctl.reports.steps import step_rows, untested_notes
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import load_plan
+from chaosctl.services import series
+from chaosctl.services.experiment.default_plan import UnscheduledFault, schedule
+from chaosctl.services.series import RUN_S, Series, drawn_plan
+from chaosctl.support.errors import BadInput
+from tests.services.experiment.test_default_plan import OPERATIONS, PROGRAM
+
+
+def write_service(kind="store", bug="none", folder=Path()):
+    """Write a single node without faults of its own, so that the first run is short."""
+    file = folder / "planted.toml"
+    file.write_text(f"""faults = []
+duration = "500ms"
+grace = "0s"
+workload = {{ rate = 30, timeout = "10s" }}
+system.nodes = 1
+[system.service]
+start = ["python3", "{PROGRAM}", "{{listen:80}}", "{{number}}", "{{members:80}}", "{{data}}", "{bug}"]
+ready = "http://{{listen:80}}/"
+[system.service.operations]
+{OPERATIONS[kind]}
+""")
+    return file
+
+
+def steps(*kinds):
+    """Return a short fault of the node for each class."""
+    faults = [UnscheduledFault(f"step-{number}", kind(target="n1"), 0.1, 0) for number, kind in enumerate(kinds, 1)]
+    return schedule(faults, stretch=0.5)
+
+
+def chaosctl(command):
+    return CliRunner().invoke(app, command)
+
+
+@pytest.mark.parametrize(
+    ("command", "advice"),
+    [
+        ("sweep --swarm planted.toml", "chaosctl run --time 10m planted.toml"),
+        ("run planted.toml --set swarm={grace=['1s']}", "chaosctl run --time"),
+        ("run --time 1m planted.toml raft/crash", "chaosctl sweep --swarm --time 10m raft/crash"),
+        ("run --time 1m --simulate raft/crash", "chaosctl sweep --swarm"),
+        ("run --time 1m --baseline planted.toml", "cannot be combined"),
+        ("run --time 1m --dask tcp://nowhere planted.toml", "cannot be combined"),
+        ("run --time soon planted.toml", "--time: "),
+    ],
+)
+def test_what_cannot_work_is_refused_before_any_run(command, advice):
+    write_service()
+    error = chaosctl(command.split()).exception
+    assert isinstance(error, BadInput)
+    assert advice in str(error)
+    assert not list(Path("results").glob("*/"))
+
+
+@pytest.mark.processes
+def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
+    monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
+    write_service("lock", "forgets-owner")
+    result = chaosctl("run --time 1h --seed 1 planted.toml")
+    assert result.exit_code == 1, result.output
+    assert "mutual-exclusion" in result.stdout
+
+    (command,) = (line.split(": chaosctl ")[1] for line in result.stdout.splitlines() if "Reproduce: " in line)
+    file = Path(command.split()[-1])
+    saved, whole = (load_file(each, catalogue()) for each in (file, file.with_name("experiment.toml")))
+    assert saved.faults in (whole.faults[:2], whole.faults[:3]), "a second owner may come only in the next step"
+    assert chaosctl(command).exit_code == 1
+
+
+@pytest.mark.processes
+def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch, tmp_path):
+    monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Pause))
+    plan = drawn_plan(load_plan(write_service(), seed=1, overrides=[], simulate=False), seed=1, limit_s=0.01)
+    recording = run_one(plan, tmp_path, simulate=False).recording
+    assert [row.fault for row in step_rows(recording)] == ["step-1"]
+    assert "Not tried: the steps from step-2 on (the time of this run was used)." in untested_notes(recording)
+
+
+# The tests below replay one real run with other verdicts, on a clock of their own.
+
+
+@pytest.fixture(scope="module")
+def real_run(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("real")
+    plan = load_plan(write_service(folder=folder), seed=1, overrides=[], simulate=False)
+    return run_one(plan, folder, simulate=False)
+
+
+class FakeRuns:
+    """Stands in for `run_one`. Each run takes 10 s longer than its steps, and has the next verdict, or else passes."""
+
+    def __init__(self, real_run, verdicts):
+        self.real_run, self.verdicts = real_run, iter(verdicts)
+        self.now_s, self.folders = 0.0, []
+
+    def __call__(self, plan, **_options):
+        word = next(self.verdicts, "pass")
+        if word == "ctrl-c":
+            os.kill(os.getpid(), signal.SIGINT)
+        steps_s = plan.experiment.generated.time_limit or 0
+        self.now_s += steps_s + 10
+        self.folders.append(Path("results/planted", f"run-{len(self.folders) + 1}"))
+        copytree(self.real_run.folder, self.folders[-1])
+        verdict = replace(self.real_run.verdict, verdict=Verdict(word), as_expected=word == "pass", why="Who knows.")
+        info = replace(self.real_run.recording.info, load_end_ns=int(steps_s * 1e9))
+        recording = copy(self.real_run.recording)
+        recording.info = info
+        return replace(self.real_run, plan=plan, folder=self.folders[-1], verdict=verdict, recording=recording)
+
+    def kept(self):
+        return [folder.name for folder in self.folders if folder.is_dir()]
+
+
+@pytest.fixture
+def run_for(real_run, monkeypatch):
+    def run(options, *verdicts):
+        write_service()
+        runs = FakeRuns(real_run, verdicts)
+        monkeypatch.setattr(run_module, "run_one", runs)
+        monkeypatch.setattr(series, "Series", partial(Series, now_s=lambda: runs.now_s))
+        return chaosctl(f"run planted.toml --time {options}"), runs
+
+    return run
+
+
+@pytest.mark.processes
+def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for):
+    result, runs = run_for("10m")
+    assert result.exit_code == 0, result.output
+    assert runs.now_s == 600 > 4 * RUN_S
+    assert "6 of 6 runs passed in 10 min" in result.stdout
+    assert runs.kept() == ["run-1", "run-6"]
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("time", "exit_code"), [("10m", 4), ("45m", 0)])
+def test_an_unknown_run_does_not_end_the_series_and_is_tolerated_among_twenty(run_for, time, exit_code):
+    result, runs = run_for(time, "pass", "unknown")
+    assert result.exit_code == exit_code, result.output
+    assert "Run 2 is unknown: Who knows." in result.stdout
+    assert len(runs.folders) > 5
+    assert (runs.kept()[-1] == "run-2") == bool(exit_code), "no later pass hides the run that explains the exit code"
+
+
+@pytest.mark.processes
+def test_ctrl_c_keeps_what_was_measured(run_for):
+    result, runs = run_for("10m", "pass", "pass", "ctrl-c")
+    assert result.exit_code == 130
+    assert "2 of 2 runs passed" in result.stdout
+    assert "PASS" not in result.stdout
+    assert runs.kept() == ["run-1", "run-2"]
+
+
+@pytest.mark.processes
+def test_json_has_one_object_for_each_run_and_nothing_else(run_for):
+    result, runs = run_for("5m --json")
+    assert len([json.loads(line) for line in result.stdout.splitlines()]) == len(runs.folders) == 4
