@@ -25,7 +25,12 @@ def find_experiment(name_or_path: str) -> Path:
         raise BadInput(f"{name_or_path!r}: this is not a file name.")
     if path.is_file() or path.is_fifo():  # A shell's `<(command)` is a FIFO.
         return path
+    return find_built_in(name_or_path)
 
+
+def find_built_in(name_or_path: str) -> Path:
+    """Return the file of a built-in experiment. Raises BadInput, with the closest name, if there is none."""
+    path = Path(name_or_path)
     requested_name = name_or_path.removesuffix(".toml").removeprefix("experiments/")
     built_in_names = experiment_names()
     if requested_name in built_in_names:

@@ -9,24 +9,19 @@ show the hints below the reasons for the verdict:
 Only a user's own program gets hints. The protocols that come with chaosctl (patterns) do not.
 """
 
-import json
 import re
 from collections.abc import Iterator
 
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.event_types.runner import Exited
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
+from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.experiment.fault_table import POWER_CUT
-from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.faults.node_faults import Crash, Operator
+from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.reports.formatting import format_rounded
+from chaosctl.reports.promises import promise_advice, promise_without_crashes
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
 
@@ -40,16 +35,6 @@ MAX_MESSAGES_PER_LINK = 10
 
 FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
 """Checks of the final reads, which can fail because the nodes had too little time to converge."""
-
-PROMISE_BY_CHECK = {
-    "single-delivery": "at-least-once",
-    "leader-steps-down": "stale-leader",
-    "leader-replaced": "no-failover",
-}
-"""The checks for whose every failure there is a promise."""
-
-CHECKS_OF_READS = ("linearizable", "cache-reads", "counter-current")
-"""The checks that a stale read can fail, even if no write is lost."""
 
 
 def likely_causes(run: StoredRun) -> Iterator[str]:
@@ -114,6 +99,9 @@ def _why_final_reads_were_stale(run: StoredRun, verdict: VerdictDocument) -> Ite
     # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
     if not has_failed or "counter-current" in verdict.checks:
         return
+    visibility = visibility_of(run.recording)
+    if not visibility.is_guess and visibility.lost - kept_somewhere(visibility):
+        return  # No node has the write any more, so no wait would bring it back.
 
     calls = calls_of(run.recording)
     workload_end_ns = max((call.last.time for call in calls if not call.invoked.final), default=0)
@@ -144,57 +132,20 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
     failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
     is_black_box = not info.sees_messages and "effects" not in verdict.checks  # Only its answers to clients are known.
     if is_black_box and not verdict.as_expected:
-        yield from _weaker_promise(run.recording, failed)
+        if advice := promise_advice(run.recording, verdict):
+            yield advice
         # A lock that expires seems to have two holders, unless the check knows its lease.
         if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
             yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
     if failed:
-        yield from _crashed_servers_that_forget(run)
+        yield from _crashed_servers_that_forget(run, verdict)
 
 
-def _weaker_promise(recording: Recording, failed: dict[str, CheckResult]) -> Iterator[str]:
-    """Suggest the first promise that would excuse a failed check, if it fits the workload and is not yet declared."""
-    info = recording.info
-    if damaged_nodes(recording):  # A weaker promise would hide what the damage has shown.
-        return
-    fitting = (_fitting_promise(recording, name, check) for name, check in failed.items())
-    promise = next(filter(None, fitting), None)
-    if promise in promises_for(info.workload) and promise not in info.promises:
-        value = [*info.promises, promise] if info.promises else promise
-        yield f"If {PROMISES[promise].allows}, write promise = {json.dumps(value)} in [expect]."
-
-
-def _fitting_promise(recording: Recording, check_name: str, check: CheckResult) -> str | None:
-    """Return the narrowest promise under which a failed check might pass."""
-    if check_name in PROMISE_BY_CHECK:
-        return PROMISE_BY_CHECK[check_name]
-
-    visibility = visibility_of(recording)
-    is_about_reads = check_name in CHECKS_OF_READS
-    blamed = {occurrence for evidence in check.evidence for occurrence in evidence.faults}
-    crashes = [row.fault for row in recording.faults if row.occurrence in blamed and isinstance(row.fault, Crash)]
-    if crashes and (visibility.lost or not is_about_reads):  # A crash lost data, and did not just make reads stale.
-        return "no-fsync" if crashes[0].disk == POWER_CUT else "no-durability"
-
-    if visibility.lost and any(
-        row.occurrence in blamed and isinstance(row.fault, Operator) for row in recording.faults
-    ):
-        return None  # No promise lets an administrator's step lose writes.
-
-    stale_reads = [read for read in visibility.reads if read.missed]
-    if check_name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):
-        return "cache"  # Keys vanished, but no read returned an old value. That looks like eviction.
-    return "eventual" if is_about_reads and stale_reads else None
-
-
-def _crashed_servers_that_forget(run: StoredRun) -> Iterator[str]:
-    crashed = {node for row in run.recording.faults if row.is_crash_start for node in row.targets}
-    for name, why in run.recording.info.forgetful_servers.items():
+def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    recording = run.recording
+    crashed = {node for row in recording.faults if row.is_crash_start for node in row.targets}
+    for name, why in recording.info.forgetful_servers.items():
         if name in crashed:
-            # A promise removes the default crashes, but not the one that a regression test aims.
-            advice = (
-                ""
-                if has_ended_trial(run.recording)
-                else ' To accept that, write promise = "no-durability" in [expect].'
-            )
-            yield why + advice
+            # A promise removes the default crashes, but not those that the file lists.
+            would_help = recording.info.has_chosen_faults and promise_without_crashes(recording, verdict)
+            yield why + (' To accept that, write promise = "no-durability" in [expect].' if would_help else "")

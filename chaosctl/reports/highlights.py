@@ -4,10 +4,11 @@
     takeover-time  0.103 s  threshold: at most 1 s
     detect-time    99.1 ms
 
-Availability comes first, overall and by phase: the share of operations that were answered within their timeout, or
-without a rate their share of the clients' time. Special lines may follow it: operations that were never sent or had to
-wait for the end of a fault, and how fast a broadcast spread. Then come the metrics that have a threshold, those that
-the experiment file lists in `highlight`, the latency if it rose, and a line for the clients of each region.
+Lost or doubled writes come first, if there are any. Then comes availability, overall and by phase: the share of
+operations that were answered within their timeout, or without a rate their share of the clients' time. Special lines
+may follow it: operations that were never sent or had to wait for the end of a fault, and how fast a broadcast spread.
+Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, the latency if it
+rose, and a line for the clients of each region.
 
 A threshold covers the whole run unless it has a scope. A scope is a phase (before, during or after the faults), a side
 of a partition, or one kind of operation.
@@ -34,6 +35,7 @@ from chaosctl.reports.formatting import (
     scope_label,
     time_text,
 )
+from chaosctl.reports.harm import doubled_count
 from chaosctl.reports.summary import outage_name, overall_value, time_share_words, unit_of
 from chaosctl.support.text import printable
 
@@ -61,6 +63,8 @@ class Highlight(NamedTuple):
     """Whether it is a latency that is only a lower bound, because operations got no answer."""
     is_missed: bool = False
     """Whether this very value failed a threshold."""
+    is_harm: bool = False
+    """Whether it counts lost or doubled writes, which a page shows largest."""
 
 
 def highlights_of(run: StoredRun) -> list[Highlight]:
@@ -68,7 +72,9 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     thresholds = run.verdict.thresholds if run.verdict else []
     for_whole_run = {threshold.metric: threshold for threshold in thresholds if not _has_scope(threshold)}
 
+    harms = list(_harms(run, for_whole_run.get("lost-writes")))
     candidates = [
+        *harms,
         metric_highlight(run, "availability", for_whole_run.get("availability")),
         _unsent_operations(run),
         _stable_latency(run),
@@ -77,9 +83,10 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     scoped = [threshold for threshold in filter(_has_scope, thresholds) if not _is_in_availability_note(threshold)]
     candidates += [metric_highlight(run, threshold.metric, threshold) for threshold in scoped]
 
-    # Metrics of the whole run follow, each once. Availability already has its line.
+    # Metrics of the whole run follow, each once.
+    shown = {"availability", *(harm.name for harm in harms)}
     names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
-    candidates += [metric_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
+    candidates += [metric_highlight(run, name, for_whole_run.get(name)) for name in names if name not in shown]
 
     measured = [highlight for highlight in candidates if highlight is not None]
     lines = Counter(highlight.name for highlight in measured)  # Two values of one metric must say how they differ.
@@ -166,6 +173,14 @@ def _scope_phrase(threshold: ThresholdResult) -> str:
 
 
 # Special lines.
+
+
+def _harms(run: StoredRun, lost_threshold: ThresholdResult | None) -> Iterator[Highlight]:
+    lost = overall_value(run, "lost-writes")
+    if lost and lost.value and (highlight := metric_highlight(run, "lost-writes", lost_threshold)):
+        yield highlight._replace(is_harm=True)
+    if doubled := doubled_count(run):
+        yield Highlight("doubled", str(doubled), "took effect, or came out, more than once", is_harm=True)
 
 
 def _waiting_operations(run: StoredRun) -> Iterator[Highlight]:

@@ -36,6 +36,7 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     span_text,
 )
+from chaosctl.reports.harm import lasting_slowness, loss_sentence
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.refusals import undeclared_status_hints
 from chaosctl.reports.steps import StepRow, step_headings, step_rows, untested_notes
@@ -46,12 +47,15 @@ from chaosctl.support.units import NS_PER_S
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
 
+NO_CHECK_FAILED = "no check failed"
+"""What a report shows for a demonstration whose bug is gone. Its verdict may be "fail", if a threshold demands harm."""
+
 
 class Story(msgspec.Struct, frozen=True):
     """The opening of one report. All text is printable, but not yet escaped for HTML or Markdown."""
 
     verdict: str
-    """One of pass, fail and unknown, or "broken" if the run did not finish."""
+    """One of pass, fail and unknown, "broken" if the run did not finish, or NO_CHECK_FAILED."""
     name: str
     expectation: str
     """Such as "as expected" or "expected pass"."""
@@ -76,7 +80,7 @@ class Story(msgspec.Struct, frozen=True):
         """Return how to colour the verdict: an expected failure is neither good nor bad, an unexpected pass is bad."""
         if self.is_expected:
             return "pass" if self.verdict == "pass" else "expected"
-        return "unknown" if self.verdict == "unknown" else "fail"
+        return "unknown" if self.verdict in ("unknown", NO_CHECK_FAILED) else "fail"
 
     @property
     def label(self) -> str:
@@ -91,9 +95,9 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
     is_counterexample = run.recording.info.is_counterexample  # It has neither the faults of its file nor true times.
     reproduction = run.folder / REPRODUCTION_FILE
     return Story(
-        verdict=verdict.verdict if verdict is not None else "broken",
+        verdict="broken" if verdict is None else NO_CHECK_FAILED if _is_fixed(run) else verdict.verdict,
         name=printable(run.recording.info.experiment),
-        expectation="interrupted" if run.recording.is_interrupted else _expectation(verdict),
+        expectation="interrupted" if run.recording.is_interrupted else _expectation(run),
         is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
@@ -113,10 +117,22 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
 
 
-def _expectation(verdict: VerdictDocument | None) -> str:
+def _is_fixed(run: StoredRun) -> bool:
+    """Return whether the file expects checks to fail, and all of them have passed."""
+    verdict = run.verdict
+    if verdict is None or verdict.expected != "fail" or verdict.as_expected or verdict.verdict == "unknown":
+        return False
+    has_doubts = bool(verdict.reasons) or any(check.result != "pass" for check in verdict.checks.values())
+    return bool(verdict.checks) and not has_doubts
+
+
+def _expectation(run: StoredRun) -> str:
     """Return how the verdict compares with what the experiment expects."""
+    verdict = run.verdict
     if verdict is None:
         return "not finished"
+    if _is_fixed(run):
+        return "the file expects one to"
     if verdict.as_expected:
         return as_expected_note(verdict.verdict)
     # The verdict can be the expected one and still be wrong: the run failed, but not in the checks that must fail.
@@ -132,10 +148,12 @@ def _reasons(run: StoredRun) -> Iterator[str]:
 
     failed = failed_checks(run)
     not_failed = [name for name in run.experiment.expect.violates if name not in failed]
-    if not run.recording.is_interrupted:  # They might still have failed.
+    if not (run.recording.is_interrupted or _is_fixed(run)):  # They might still have failed.
         yield from _missing_failures(verdict, not_failed)
 
     match verdict.verdict:
+        case _ if _is_fixed(run):
+            yield from _why_fixed(run, verdict)
         case "fail":
             yield from _why_failed(run, verdict, list(failed))
         case "unknown":
@@ -143,6 +161,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case _:
             yield _pass_summary(verdict)
             yield from _allowed_overlap(run, verdict)
+            yield from map(printable, lasting_slowness(run.recording))
             for step in events_of(run.recording, StepRepeated):
                 yield printable(
                     f"But no node took over in {step.fault}. A standby may still have been catching up, so chaosctl"
@@ -180,6 +199,15 @@ def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterat
         yield printable(f"{name} should have failed too: {verdict.checks[name].why}")
 
 
+def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    expected = ", ".join(run.experiment.expect.violates) or "a check"
+    passed = f"All {len(verdict.checks)} checks" if len(verdict.checks) > 1 else "The check"
+    yield printable(f"{passed} passed, although the file expects {expected} to fail. So the exit code is 1.")
+    if unmet := [threshold for threshold in verdict.thresholds if threshold.result == "fail"]:
+        yield " ".join(_unmet_threshold(run, threshold) for threshold in unmet[:MAX_REASONS])
+    yield "If the bug is fixed, remove `verdict` and `violates` from [expect], and any threshold that demands harm."
+
+
 def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
     reasons = verdict.reasons or [verdict.why]
     yield from map(printable, reasons[:MAX_REASONS])
@@ -192,6 +220,8 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     """Explain the first failed check or threshold, and name the others."""
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
+        if loss := loss_sentence(run, verdict.checks[failed[0]]):
+            yield printable(loss)
         yield printable(f"{failed[0]}: {verdict.checks[failed[0]].why}")
     elif unmet:
         yield _unmet_threshold(run, unmet[0])

@@ -4,7 +4,7 @@ Start reading at `decide`, which uses the other modules:
 
 - `result`: the four results that a check can report.
 - `liveness`: whether the system had enough time for something that has not happened yet.
-- `blame`: after which fault of a stepwise run the damage appeared.
+- `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
 - `coverage`, `steady_state` and `overload`: whether the run tested anything.
 - `machine`: whether a busy machine disturbed the run.

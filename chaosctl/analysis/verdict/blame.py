@@ -1,7 +1,7 @@
-"""Finds the fault after which the damage appeared that a check has found in a stepwise run.
+"""Finds the fault after which the damage appeared that a check has found in a service.
 
-Such a run applies one fault at a time, and reads the data back after each. So the fault to blame is the last one before
-the first read that was wrong. It need not be the one that followed the write:
+The fault to blame is the last one that began before the first wrong answer. A stepwise run reads the data back after
+each fault, so that answer comes early. The fault need not be the one that followed the write:
 
     write 7     partition     read 7     crash     read nothing     power cut     final read: nothing
                                          ^ blamed
@@ -21,24 +21,28 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import first_request
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import vanished_writes
+from chaosctl.analysis.history.visibility.accesses import first_seen_lost
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
 from chaosctl.support.errors import BadInput
 
 
 def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
-    """Return a failure of a stepwise run with its fault, in the reason and in the first evidence."""
+    """Return a failure of a service with its fault, in the reason and in the first evidence."""
+    is_stepwise = bool(events_of(recording, StepEnded))
     is_about_data = result.result is Verdict.FAIL and result.rank is not Rank.PROGRESS  # `progress` names its fault.
-    if not (is_about_data and result.evidence and events_of(recording, StepEnded)):
+    if not (is_about_data and result.evidence and (is_stepwise or recording.info.recovery_timeout_ns)):
         return result
     if final_reading(recording) is not None:  # The check has judged the effects of an application.
-        fault = _fault_of_effects(result, recording)
+        fault = _fault_of_effects(result, recording) if is_stepwise else None
     else:
         cited_ns = _cited_answer_ns(result, recording)
         wrong_ns = _first_missing_read_ns(recording) if cited_ns is None else cited_ns
-        fault = None if wrong_ns is None else _last_fault_before(wrong_ns, recording)
+        fault = None if wrong_ns is None else last_fault_before(wrong_ns, recording)
+        if wrong_ns is not None and fault is None and Phases.of(recording).faults:
+            return replace(result, why=f"{result.why} The damage appeared before any fault.")
     if fault is None:
         return result
     first, *others = result.evidence
@@ -51,17 +55,34 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
 
 def _describe(fault: FaultPeriod, recording: Recording) -> str:
     """Return the name of a fault, or the action of its step. A crash after an action may only bring out its damage."""
-    step_start_ns = max((end.time for end in events_of(recording, StepEnded) if end.time <= fault.start_ns), default=0)
-    for row in recording.faults:
-        if isinstance(row.fault, Operator) and row.phase == "applied" and step_start_ns <= row.time <= fault.start_ns:
-            action = f'the action "{row.fault.command}" at {name_nodes(row.targets)}'
-            return action if row.occurrence == fault.row.occurrence else f"{action}, followed by {fault.row.name}"
-    return fault.row.name
+    row = action_behind(fault, recording)
+    if row is None or not isinstance(row.fault, Operator):
+        return fault.row.name
+    action = f'the action "{row.fault.command}" at {name_nodes(row.targets)}'
+    return action if row.occurrence == fault.row.occurrence else f"{action}, followed by {fault.row.name}"
 
 
-def _last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:
-    earlier = [fault for fault in Phases.of(recording).faults if fault.start_ns <= time_ns]
-    return earlier[-1] if earlier else None
+def action_behind(fault: FaultPeriod, recording: Recording) -> FaultRow | None:
+    """Return the administrator's action that this fault is, or with which it forms a step."""
+    step_ends_ns = [end.time for end in events_of(recording, StepEnded)]
+    step_start_ns = max(
+        (ns for ns in step_ends_ns if ns <= fault.start_ns), default=0 if step_ends_ns else fault.start_ns
+    )
+    actions = (row for row in recording.faults if isinstance(row.fault, Operator) and row.phase == "applied")
+    return next((row for row in actions if step_start_ns <= row.time <= fault.start_ns), None)
+
+
+def blamed_fault(result: CheckResult, recording: Recording) -> FaultPeriod | None:
+    """Return the fault that `with_blamed_fault` has named for a result, or that its first evidence cites."""
+    occurrences = result.evidence[0].faults if result.evidence else ()
+    return next((fault for fault in Phases.of(recording).faults if fault.row.occurrence in occurrences), None)
+
+
+def last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:
+    """Return the fault that began last before this time, among those that had an effect."""
+    ineffective = {row.occurrence for row in recording.faults if row.met_no_traffic}
+    faults = (fault for fault in reversed(Phases.of(recording).faults) if fault.row.occurrence not in ineffective)
+    return next((fault for fault in faults if fault.start_ns <= time_ns), None)
 
 
 def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod | None:
@@ -72,7 +93,7 @@ def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod 
     }
     for event in events_of(recording, EffectsVanished):
         if cited_ids.intersection(event.ids):
-            return _last_fault_before(event.time, recording)
+            return last_fault_before(event.time, recording)
     with suppress(BadInput):  # A damaged log must not hide the verdict.
         flow = first_request(recording, result) if cited_ids else None
         if flow and len(flow.faults) == 1:
@@ -92,9 +113,6 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
 
 
 def _first_missing_read_ns(recording: Recording) -> int | None:
-    """Return when a read first missed a lost write that no later read returned, unless that was a final read."""
-    visibility = visibility_of(recording)
-    if visibility.is_guess:
-        return None
-    first_reads = [reads[0] for write, reads in vanished_writes(visibility.reads).items() if write in visibility.lost]
-    return min((read.call.ended_ns for read in first_reads if not read.call.invoked.final), default=None)
+    """Return when a read first showed that a write is lost, unless that was a final read."""
+    reads = first_seen_lost(visibility_of(recording)).values()
+    return min((read.call.ended_ns for read in reads if not read.call.invoked.final), default=None)

@@ -90,7 +90,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     elif run.recording.complete and story.is_expected:
         result = SubElement(case, "system-out")
     else:
-        is_conclusive = run.recording.complete and story.verdict in ("pass", "fail")
+        is_conclusive = run.recording.complete and story.verdict not in ("unknown", "broken")
         tag = "failure" if is_conclusive else "error"
         result = SubElement(case, tag, message=f"{story.verdict}: {story.expectation}", type="verdict")
     result.text = "\n".join(lines)

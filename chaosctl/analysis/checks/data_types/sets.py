@@ -255,16 +255,22 @@ def _explain_loss(
 
     if on_node is not first:
         evidence.append(sighting_evidence(on_node))
-    evidence += [*_crash_evidence(recording, node, on_node.last.time), absence]
+    at_node = [read for read in reads if read.last.node == final_read.last.node]
+    last_seen = max((read for read in at_node if element.is_in(read)), key=lambda read: read.last.time, default=on_node)
+    first_miss = next((read for read in at_node if read.invoked.time > last_seen.last.time), final_read)
+    evidence += _crash_evidence(recording, node, last_seen.invoked.time, first_miss.last.time)
+    if not first_miss.invoked.final:
+        evidence.append(operation_evidence(first_miss.last, f"{node} returned no {name} from here on"))
+    evidence.append(absence)
     if element.is_acknowledged:
         return f"{node} lost {name}.", evidence
     return f"Dirty read: {name} was read, but never acknowledged, and later undone.", evidence
 
 
-def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evidence]:
-    """Cite the node's first crash after this time, if there was one."""
+def _crash_evidence(recording: Recording, node: str, after_ns: int, before_ns: int) -> list[Evidence]:
+    """Cite the node's first crash between these times, if there was one."""
     for row in recording.faults:
-        if row.is_crash_start and node in row.targets and row.time > after_ns:
+        if row.is_crash_start and node in row.targets and after_ns < row.time < before_ns:
             return [timed_evidence(f"{node} was killed", row.time, faults=(row.occurrence,))]
     return []
 

@@ -90,7 +90,7 @@ def judge_objects(
 ) -> CheckResult:
     """Return the first violation among the objects of a recording, or else whether all of them could be decided.
 
-    In a stepwise run, that is the earliest one, because the fault before it gets the blame.
+    In a service, that is the earliest one, because the fault before it gets the blame.
     """
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
@@ -106,7 +106,7 @@ def judge_objects(
             remaining_budget = max(0, remaining_budget - result.configurations)
             if result.is_linearizable is False:  # None means that the budget ran out.
                 violations[key] = result
-                if not recording.info.is_stepwise:
+                if not (recording.info.is_stepwise or recording.info.recovery_timeout_ns):
                     break
             elif result.is_linearizable:
                 del undecided[key]

@@ -204,6 +204,33 @@ def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:
     return vanished
 
 
+def kept_somewhere(visibility: Visibility) -> set[Write]:
+    """Return the lost writes that the final read of some node still returns."""
+    finals = (read for read in visibility.reads if read.call.invoked.final)
+    kept = {(read.key, value) for read in finals for value in hashable_set(read.values)}
+    return {write for write in visibility.lost if (write.key, write.value) in kept}
+
+
+def first_seen_lost(visibility: Visibility) -> dict[Write, Read]:
+    """Return for each lost write the read that first showed the loss, if the run shows when that happened.
+
+    A node that misses a write may only be behind. So it is the read from which on the last of the nodes that end
+    without the write has missed it. A final read counts only if no node has missed the write earlier.
+    """
+    reads_by_node: defaultdict[str, list[Read]] = defaultdict(list)
+    for read in visibility.reads if visibility.lost and not visibility.is_guess else ():
+        reads_by_node[read.call.node].append(read)
+    first_misses: defaultdict[Write, list[Read]] = defaultdict(list)
+    for reads in reads_by_node.values():
+        for write, (first_miss, *_) in vanished_writes(reads).items():
+            if write in visibility.lost:
+                first_misses[write].append(first_miss)
+    return {
+        write: max(reads, key=lambda read: (not read.call.invoked.final, read.call.ended_ns))
+        for write, reads in first_misses.items()
+    }
+
+
 def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], reads: list[Read]) -> set[Write]:
     """Return the `vanished` writes that every node missed after the end of a crash.
 

@@ -1,0 +1,121 @@
+"""The harm that outlasts a run's faults: lost or doubled writes, and answers that stay slow.
+
+A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst harm:
+
+    At least 19 acknowledged writes are lost. n1 acknowledged the first of them during isolate-n1.
+
+And a run can pass every check although the system is worse off than before:
+
+    But latency stayed high after crash: the median was 352 ms at the end, and 2.5 ms before the faults.
+"""
+
+from collections.abc import Iterator, Sequence
+from statistics import median
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import AFTER, BEFORE, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import kept_somewhere
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.faults.wording import name_nodes
+from chaosctl.reports.formatting import format_rounded, join_nonempty, time_text
+from chaosctl.reports.summary import overall_value
+from chaosctl.support.text import plural
+from chaosctl.support.units import NS_PER_MS
+
+LASTING_RISE = 3
+"""Latency has stayed high if its median is this many times that before the faults."""
+
+MIN_RISE_NS = 10 * NS_PER_MS
+"""A smaller rise may be the noise of the machine."""
+
+MIN_ANSWERS = 10
+"""A median of fewer answers says too little."""
+
+LAST_SHARE = 0.2
+"""The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
+
+
+def doubled_count(run: StoredRun) -> int:
+    """Return how many messages or effects a failed check has found more than once."""
+    checks = run.verdict.checks.values() if run.verdict else ()
+    return max((check.counts.get("duplicated", 0) for check in checks if check.result == "fail"), default=0)
+
+
+def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
+    """Return how many writes are lost, unless none is, or the check that the report explains counts them itself."""
+    lost = overall_value(run, "lost-writes")
+    if lost is None or not lost.value or explained.counts.get("lost"):
+        return ""
+    count = int(lost.value)
+    at_least = "At least " if lost.is_lower_bound else ""
+    writes = f"{at_least}{count} acknowledged {plural(count, 'write')} {'is' if count == 1 else 'are'} lost"
+    return join_nonempty(" ", f"{writes}{_where_lost(run.recording)}.", _first_loss(run.recording))
+
+
+def _where_lost(recording: Recording) -> str:
+    """Return " on n3" if other nodes still have all these writes, so that the replicas have diverged."""
+    visibility = visibility_of(recording)
+    if not visibility.lost or visibility.is_guess or visibility.lost - kept_somewhere(visibility):
+        return ""
+    finals = (read for read in visibility.reads if read.call.invoked.final)
+    nodes = {read.call.node for read in finals if not visibility.lost.isdisjoint(read.missed)}
+    return f" on {name_nodes(sorted(nodes))}" if nodes else ""
+
+
+def _first_loss(recording: Recording) -> str:
+    visibility = visibility_of(recording)
+    acknowledged = [write.call for write in visibility.lost if write.call.outcome == "ok"]
+    if visibility.is_guess or not acknowledged:
+        return ""
+    call = min(acknowledged, key=lambda call: call.ended_ns)
+    fault = last_fault_before(call.ended_ns, recording)
+    when = f"during {fault.row.name}" if fault and call.ended_ns < fault.end_ns else f"at {time_text(call.ended_ns)}"
+    return f"{call.node} acknowledged {'it' if len(visibility.lost) == 1 else 'the first of them'} {when}."
+
+
+def lasting_slowness(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if the answers of the system, or else those of one node, stayed slow after a fault."""
+    if "stages" in recording.info.load_keys:  # The load itself has changed.
+        return
+    demand = demand_of(recording)
+    answers = [call for call in demand.calls if call.is_answered]
+    for node in ("", *recording.info.nodes):
+        calls = [call for call in answers if node in ("", call.node)]
+        before, after = (
+            [call for call in calls if demand.phases.phase_at(call.due_ns) == each] for each in (BEFORE, AFTER)
+        )
+        if min(len(before), len(after)) < MIN_ANSWERS:
+            continue
+        usual_ns = _median_ns(before)
+        slow_ns = max(LASTING_RISE * usual_ns, usual_ns + MIN_RISE_NS)
+        last = after[-max(MIN_ANSWERS, int(LAST_SHARE * len(after))) :]
+        if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
+            end, usual = (format_rounded(each / NS_PER_MS, "ms") for each in (_median_ns(last), usual_ns))
+            fault = _fault_before_rise(after, slow_ns, recording)
+            yield (
+                f"But latency{node and f' at {node}'} stayed high after {fault}: "
+                f"the median was {end} at the end, and {usual} before the faults."
+            )
+            return
+
+
+def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recording) -> str:
+    """Return the name of the earliest fault from which on the answers were slow between all faults."""
+    faults = Phases.of(recording).faults
+    culprit, until = faults[-1], len(after)
+    for fault in reversed(faults):
+        since = next((index for index, call in enumerate(after) if call.due_ns >= fault.start_ns), until)
+        if since < until:
+            if _median_ns(after[since:until]) < slow_ns and until < len(after):
+                break
+            culprit, until = fault, since
+    return culprit.row.name
+
+
+def _median_ns(calls: Sequence[Call]) -> float:
+    return median(call.latency_ns for call in calls)

@@ -1,0 +1,110 @@
+"""Advises a weaker `promise`, but only one that would really make this run right.
+
+A service may guarantee less than chaosctl assumes, and a promise such as "eventual" declares that. But wrong advice
+does harm here: a user who follows it hides a bug. So each kind of promise must pass a test against the recording:
+
+- One that changes the checks: this recording, judged with it, shows nothing wrong.
+- One that removes faults: all damage began after such a fault.
+"""
+
+import json
+from dataclasses import replace as replace_recording
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.damaged_files import damaged_nodes
+from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import Visibility, first_seen_lost, hashable_set, vanished_writes
+from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.experiment.promises import PROMISES, election_checks, promised_checks, promises_for
+from chaosctl.faults.node_faults import Crash
+from chaosctl.support.units import END_OF_TIME
+
+PROMISES_OF_CHECKS = ("at-least-once", "stale-leader", "no-failover", "eventual", "cache")
+"""The promises that change the checks, those first that allow the least."""
+
+
+def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
+    """Return the sentence that advises a promise for a failed run, or "" if none has passed its test."""
+    info = recording.info
+    if verdict.verdict != "fail" or damaged_nodes(recording):  # A weaker promise would hide what the damage has shown.
+        return ""
+    candidates = [name for name in promises_for(info.workload) if name not in info.promises]
+    promise = promise_without_crashes(recording, verdict)
+    if promise not in candidates:
+        fitting = (name for name in PROMISES_OF_CHECKS if name in candidates and _passes_with(name, recording, verdict))
+        promise = next(fitting, "")
+    if not promise:
+        return ""
+    value = json.dumps([*info.promises, promise] if info.promises else promise)
+    advice = f"If {PROMISES[promise].allows}, write promise = {value} in [expect]"
+    removes_own_fault = promise not in PROMISES_OF_CHECKS and not info.has_chosen_faults
+    return f"{advice}, and remove that fault." if removes_own_fault else f"{advice}."
+
+
+def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:
+    """Return the promise that removes the faults after which all damage began, or "" if there is none."""
+    failed = [check for check in verdict.checks.values() if check.result == "fail"]
+    causes = [_crash_behind(check, recording) for check in failed]
+    visibility = visibility_of(recording)
+    first_misses = [read for read in first_seen_lost(visibility).values() if not read.call.invoked.final]
+    causes += [last_fault_before(read.call.ended_ns, recording) for read in first_misses]
+    crashes = [cause.row.fault for cause in causes if cause and isinstance(cause.row.fault, Crash)]
+    if not crashes or len(crashes) < len(causes):
+        return ""
+    if any(cause and action_behind(cause, recording) for cause in causes):
+        return ""  # The crash may only have brought out what the action had done.
+    if any(read.missed for read in visibility.reads) and not visibility.lost:
+        return ""  # Reads were stale after the crash, but it has lost nothing.
+    return "no-fsync" if all(crash.disk == POWER_CUT for crash in crashes) else "no-durability"
+
+
+def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:
+    """Return the fault that a check blames. If only the final reads show the damage, any fault may have done it."""
+    if check.rank is Rank.PROGRESS:  # No promise allows a node that does not serve.
+        return None
+    faults = Phases.of(recording).faults
+    is_unseen_until_end = check.contradiction is None or _is_final(check.contradiction.stuck, recording)
+    if (fault := blamed_fault(check, recording)) or not is_unseen_until_end:
+        return fault
+    ends_in_final_read = bool(check.evidence) and any(
+        _is_final(row, recording) for row in check.evidence[-1].operations
+    )
+    has_only_crashes = all(isinstance(fault.row.fault, Crash) for fault in faults)
+    return last_fault_before(END_OF_TIME, recording) if ends_in_final_read and has_only_crashes else None
+
+
+def _is_final(row_index: int, recording: Recording) -> bool:
+    return any(row.index == row_index and row.final for row in recording.operations)
+
+
+def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -> bool:
+    """Return whether nothing fails if the recording is judged with one more promise."""
+    info = recording.info
+    old_checks, new_checks = (_checks_with(each, recording) for each in (info.promises, (*info.promises, promise)))
+    failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
+    if not failed or failed - (old_checks - new_checks) or any(each.result == "fail" for each in verdict.thresholds):
+        return False
+    if promise == "eventual" and _has_lost_writes(visibility_of(recording)):
+        return False
+    weaker = replace_recording(recording, info=replace(info, promises=(*info.promises, promise)))
+    return all(judge_check(name, weaker).result == "pass" for name in new_checks - old_checks)
+
+
+def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
+    of_election = election_checks(promises, has_terms=recording.info.has_terms, awaits_takeover=True)
+    return {*promised_checks(recording.info.workload, promises), *of_election}
+
+
+def _has_lost_writes(visibility: Visibility) -> bool:
+    """Also count a write that a node had shown and then lost for good, although a later write has hidden that."""
+    if visibility.lost or visibility.is_guess:
+        return bool(visibility.lost)
+    shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}
+    vanished = vanished_writes(visibility.reads)
+    return any((read.call.node, write.key, write.value) in shown for write in vanished for read in vanished[write])
