@@ -42,7 +42,7 @@ LAST_SHARE = 0.2
 
 def doubled_count(run: StoredRun) -> int:
     """Return how many messages or effects a failed check has found more than once."""
-    checks = run.verdict.checks.values() if run.verdict else ()
+    checks = run.verdict.checks.values() if run.verdict and "at-least-once" not in run.recording.info.promises else ()
     return max((check.counts.get("duplicated", 0) for check in checks if check.result == "fail"), default=0)
 
 

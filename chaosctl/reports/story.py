@@ -14,12 +14,13 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.event_types.runner import StepEnded, StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
+from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.analysis.verdict.overload import describe_overloads
 from chaosctl.analysis.verdict.result import in_report_order
@@ -72,6 +73,8 @@ class Story(msgspec.Struct, frozen=True):
     """Sentences about the faults and operations that the run left out."""
     metrics: tuple[Highlight, ...]
     next_command: str
+    blamed_step: str = ""
+    """The name in `steps` of the one after which the damage appeared."""
     reproduce_command: str = ""
     """Runs the steps up to the one that caused the failure, if `run --time` has saved them."""
 
@@ -106,6 +109,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         not_tried=tuple(untested_notes(run.recording)),
         metrics=() if is_counterexample else tuple(highlights_of(run)),
         next_command=_next_command(run, report_options),
+        blamed_step=_blamed_step(run),
         reproduce_command=rerun_command(reproduction) if reproduction.is_file() else "",
     )
 
@@ -115,6 +119,13 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     checks = run.verdict.checks if run.verdict is not None else {}
     failed = {name: check for name, check in checks.items() if check.result == "fail"}
     return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
+
+
+def _blamed_step(run: StoredRun) -> str:
+    check = next(iter(failed_checks(run).values()), None)
+    fault = blamed_fault(check, run.recording) if check else None
+    step_ends = (end for end in events_of(run.recording, StepEnded) if fault and end.time >= fault.start_ns)
+    return next((printable(end.fault) for end in step_ends), "")
 
 
 def _is_fixed(run: StoredRun) -> bool:

@@ -8,6 +8,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.cli.new import new
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
@@ -90,3 +91,22 @@ def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, r
     program.write_text(program.read_text().replace("source = self.node_id", f"source = {source}"))
     result = CliRunner().invoke(app, ["run", "--simulate", "chain.toml"], catch_exceptions=False)
     assert result.exit_code == code, result.output
+
+
+def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
+    assert run_new("split-brain/two-three-both-serve").exit_code == 0
+    copy = load_file(tmp_path / "two-three-both-serve.toml", catalogue())
+    original = load_file(find_experiment("split-brain/two-three-both-serve"), catalogue())
+    assert copy.name == "two-three-both-serve"
+    assert copy.model_dump(exclude={"name"}) == original.model_dump(exclude={"name"})
+    assert "Did you mean raft/crash?" in str(run_new("raft/crsh").exception)
+
+
+@pytest.mark.parametrize("more", [[], ["--set", "expect.thresholds=[]"]])
+def test_a_demonstration_that_is_fixed_says_so(more):
+    demonstration = ["run", "--simulate", "split-brain/two-three-both-serve", *more]
+    broken = CliRunner().invoke(app, demonstration)
+    fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.rule=majority"])
+    assert (broken.exit_code, fixed.exit_code) == (0, 1)
+    assert "NO CHECK FAILED" in fixed.output.splitlines()[0]
+    assert ["each side has a leader" in each.output for each in (broken, fixed)] == [True, False]

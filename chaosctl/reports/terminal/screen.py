@@ -157,7 +157,7 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
         description = Group("", paragraph_of(story.description, width))
         yield _Section(_Priority.DESCRIPTION, [description], unless=_Priority.OUTLINE)
     if story.steps:
-        yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps)))
+        yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps, story.blamed_step)))
     else:
         facts = facts_of(run)
         tables = [facts_table(fact_rows(run, facts, limit), width) for limit in range(MAX_FACTS, 0, -1)]
@@ -209,17 +209,21 @@ def _baseline_headline(comparison: BaselineComparison, symbols: Symbols) -> Text
     return Text(baseline_text.verdict_line(comparison, symbols), style=style)
 
 
-def _step_table_versions(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
+def _step_table_versions(steps: Sequence[StepRow], blamed_step: str) -> Iterator[RenderableType]:
     """Yield ever shorter tables of the faults of a run that applied them one at a time.
 
-    Each version drops one more row from the top. Such a run stops at the first fault from which the system does not
-    recover, so the last rows matter most.
+    Each version drops the row that is farthest from the blamed one. If none is blamed, the last rows matter most,
+    because such a run stops at the first fault from which the system does not recover.
     """
     headings, *rows = steps
-    yield Group("", steps_table(steps))
-    for count in range(1, len(rows)):
-        left_out = StepRow(f"... {count} earlier", "", "", "")
-        yield Group("", steps_table([headings, left_out, *rows[count:]]))
+    kept = next((index for index, row in enumerate(rows) if row.fault == blamed_step), len(rows) - 1)
+    for count in range(len(rows), 0, -1):
+        start = max(0, min(kept - count // 2, len(rows) - count))
+        earlier, later = (
+            [StepRow(f"... {left_out} {where}", "", "", "")] if left_out else []
+            for left_out, where in ((start, "earlier"), (len(rows) - start - count, "later"))
+        )
+        yield Group("", steps_table([headings, *earlier, *rows[start : start + count], *later]))
 
 
 def _sentence_versions(sentences: Sequence[str], width: int, limit: int = SCREEN_ROWS) -> list[RenderableType]:

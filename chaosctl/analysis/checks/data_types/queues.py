@@ -362,7 +362,8 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
     message, calls, allowed = min(duplicates, key=lambda each: each.dequeues[each.allowed].last.index)
     why = f"{value_text(message)} came out of the queue {len(calls)} times."
     cited = calls[: allowed + 1][-MAX_EXAMPLES:]
-    return violated(why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited))
+    evidence = (operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited)
+    return violated(why, *evidence, duplicated=len(duplicates))
 
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:

@@ -1,0 +1,166 @@
+"""A report leads with the worst harm, blames a fault that came before it, and advises only a promise that would help.
+
+Each test builds the recording of a service by hand, with times in milliseconds, and lets chaosctl judge it.
+"""
+
+import io
+
+import msgspec
+import pytest
+from rich.console import Console
+
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.experiment.promises import promised_checks
+from chaosctl.reports.html import page
+from chaosctl.reports.story import story_of
+from chaosctl.reports.terminal import screen
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+
+END_MS = 60_000
+FINAL_MS = END_MS + 60_000
+NODES = ("n1", "n2")
+
+
+def service(workload="key-value", **info):
+    info = {"has_chosen_faults": True, "leader_event": None, "sees_messages": False} | info
+    return RunBuilder(2, pattern="", workload=workload, end_ms=END_MS, recovery_timeout_ns=1000 * MS, **info)
+
+
+@pytest.fixture
+def judged(store):
+    def judge_and_store(builder):
+        recording = builder.recording
+        recording.faults.sort(key=lambda row: row.time)
+        checks = promised_checks(recording.info.workload, recording.info.promises)
+        verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
+        return store(builder, msgspec.to_builtins(verdict))
+
+    return judge_and_store
+
+
+def history(builder, text):
+    """Add operations on key 0, such as "100 n1 w1; 200 n2 r1; end n1 r2". "r" alone finds nothing."""
+    for operation in text.split(";"):
+        at, node, what = operation.split()
+        f, value = "write" if what[0] == "w" else "read", int(what[1:]) if what[1:] else None
+        at_ms = FINAL_MS + len(builder.recording.operations) * 10 if at == "end" else int(at)
+        builder.call(at_ms, 5, node=node, f=f, value=[0, value], final=at == "end")
+    return builder
+
+
+def reasons(run):
+    return " ".join(story_of(run).reasons)
+
+
+WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
+LOST_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1; 1400 n1 r2; 2500 n1 r1; 5000 n1 r1; end n1 r1; end n2 r1"
+ONLY_STALE = f"{WRITTEN}; 1300 n2 r1; 2500 n2 r2; end n1 r2; end n2 r2"
+ROLLED_BACK = f"{WRITTEN}; 1300 n1 r2; 2500 n1 r1; 2600 n1 w3; end n1 r3; end n2 r3"
+LOST_IN_CRASH = f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1"
+
+
+def with_faults(builder, **crash_keys):
+    builder.fault(1000, 2000, "partition", name="split")
+    return builder.fault(4000, 4200, "crash", name="crash-all", targets=list(NODES), keys=crash_keys)
+
+
+def test_lost_writes_come_before_the_stale_read(judged):
+    run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
+    story = story_of(run)
+    assert story.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
+    assert story.reasons[1].endswith("The damage appeared after split.")
+    assert story.metrics[0].name == "lost-writes"
+    assert '<div class="harm">\n    <dt>lost-writes</dt>' in page.render(run)
+
+
+def test_a_message_that_came_twice_is_the_first_metric(judged):
+    builder = service("queue").call(100, 5, f="enqueue", value=1)
+    for at_ms, value in [(200, 1), (300, 1), (400, None)]:
+        builder.call(at_ms, 5, f="dequeue", value=value)
+    story = story_of(judged(builder))
+    assert story.metrics[0][:2] == ("doubled", "1")
+    assert 'promise = "at-least-once"' in story.reasons[-1]
+
+
+@pytest.mark.parametrize(
+    ("operations", "crash_keys", "promise"),
+    [
+        (ONLY_STALE, {}, "eventual"),
+        (LOST_IN_PARTITION, {}, None),
+        (ROLLED_BACK, {}, None),  # A later write hides the loss from the final reads.
+        (f"{WRITTEN}; 1300 n2 r7; end n1 r2; end n2 r2", {}, None),  # No promise allows an invented value.
+        (f"{WRITTEN}; 1300 n2 r; end n1 r; end n2 r", {}, "cache"),
+        (LOST_IN_CRASH, {}, "no-durability"),
+        (LOST_IN_CRASH, {"disk": "lose-unsynced"}, "no-fsync"),
+        (LOST_IN_CRASH.replace("2500 n2 r2", "1300 n2 r1; 2500 n2 r2"), {}, None),  # The partition did harm too.
+    ],
+)
+def test_a_promise_is_advised_only_if_it_would_make_the_run_right(judged, operations, crash_keys, promise):
+    run = judged(with_faults(history(service(), operations), **crash_keys))
+    assert run.verdict.verdict == "fail"
+    assert reasons(run).count("write promise = ") == bool(promise)
+    assert not promise or f'promise = "{promise}" in [expect].' in reasons(run)
+
+
+def test_a_promise_does_not_remove_a_fault_of_the_file(judged):
+    run = judged(with_faults(history(service(has_chosen_faults=False), LOST_IN_CRASH)))
+    assert "and remove that fault." in reasons(run)
+
+
+@pytest.mark.parametrize(
+    ("reads", "blame", "advice"),
+    [
+        ("500 n1 1; 600 n2 1; 700 n1 0; 800 n2 0", "before any fault.", ""),
+        ("500 n1 1; 600 n2 0; 2500 n1 1; 5000 n1 0", "after crash-all.", "no-durability"),  # n2 was only behind.
+        ("1500 n1 1; 1600 n2 0; 2500 n2 0; 5000 n2 0; 5100 n1 1", "after split.", "`settle`"),  # They have diverged.
+    ],
+)
+def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, advice):
+    builder = service("g-set").call(100, 5, f="add", value=1)
+    last = {}
+    for read in reads.split(";"):
+        at_ms, node, count = read.split()
+        last[node] = [1] * int(count)
+        builder.call(int(at_ms), 5, node=node, value=last[node])
+    for number, node in enumerate(NODES):
+        builder.call(FINAL_MS + 10 * number, 5, node=node, value=last[node], final=True)
+
+    run = judged(with_faults(builder))
+    check = run.verdict.checks["set-full"]
+    assert check.why.endswith(f"The damage appeared {blame}")
+    assert any("was killed" in evidence.text for evidence in check.evidence) == ("crash" in blame)
+    assert [word for word in ("no-durability", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
+
+
+def test_the_blamed_step_stays_in_a_table_that_is_cut(judged, monkeypatch):
+    monkeypatch.setattr(screen, "diagram_of", lambda _run: None)  # It would take the table's room.
+    builder = service("g-counter", is_stepwise=True).call(100, 5, f="add", value=1).call(2300, 5, value=0)
+    for number in range(1, 30):
+        builder.fault(1000 * number, 1000 * number + 200, "pause", name=f"pause-{number}", targets=["n1"])
+        builder.event(1000 * number + 500, "", "step_ended", "runner", fault=f"pause-{number}", has_recovered=True)
+    run = judged(builder.call(FINAL_MS, 5, value=1, final=True))
+    output = io.StringIO()
+    screen.render(run, Console(file=output, width=100))
+    assert "pause-2  " in output.getvalue()
+    assert "pause-20  " not in output.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("is_slow", "sentence"),
+    [
+        (lambda at_ms, _node: at_ms > 4000, "But latency stayed high after crash-all: the median was 352 ms"),
+        (lambda at_ms, _node: at_ms > 1000, "But latency stayed high after split:"),
+        (lambda at_ms, node: at_ms > 4000 and node == "n2", "But latency at n2 stayed high after crash-all:"),
+        (lambda at_ms, _node: 1000 < at_ms < 20_000, None),  # It took long, but it recovered.
+    ],
+)
+def test_a_pass_tells_of_latency_that_stays_high(judged, is_slow, sentence):
+    builder = service("echo")
+    for at_ms in range(0, 40_000, 20):
+        node = "n2" if at_ms % 60 == 0 else "n1"
+        builder.call(at_ms, 352 if is_slow(at_ms, node) else 2, node=node, f="echo", value="a")
+    run = judged(with_faults(builder))
+    assert run.verdict.verdict == "pass"
+    assert (sentence in reasons(run)) if sentence else ("latency" not in reasons(run))
