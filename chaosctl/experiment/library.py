@@ -65,6 +65,12 @@ def experiment_names() -> list[str]:
     return sorted(path.relative_to(root).with_suffix("").as_posix() for path in root.glob("*/*.toml"))
 
 
+def built_in_name(file: Path) -> str | None:
+    """Return the name of the built-in experiment in this file, or None if it is a file of the user."""
+    path = file.resolve()
+    return f"{path.parent.name}/{path.stem}" if path.parent.parent == experiments_folder().resolve() else None
+
+
 def is_starting_point(name: str) -> bool:
     """Return whether a built-in experiment is the one of its folder to start with."""
     return (experiments_folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)

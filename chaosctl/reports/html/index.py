@@ -39,6 +39,7 @@ from chaosctl.analysis.history.files.search_documents import (
     VerifyDocument,
 )
 from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
+from chaosctl.experiment.library import experiments_folder
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
@@ -159,7 +160,9 @@ def _failed_starts(results: Path) -> Iterator[Entry]:
     with suppress(BadInput):
         for name, why in read_last_command(results).errors.items():
             headline = Headline("broken", "! NO VERDICT", printable(name), "(could not run)")
-            yield Entry(headline, "fail", printable(why), "the last command")
+            # The error of a built-in experiment begins with its file, which lies wherever chaosctl is installed.
+            reason = " ".join(why.replace(f"{experiments_folder()}/", "").splitlines())
+            yield Entry(headline, "fail", printable(reason), "the last command")
 
 
 # Runs.

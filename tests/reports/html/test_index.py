@@ -11,6 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.experiment.library import experiments_folder
 from tests.conftest import SHORT_PAXOS
 
 RESULTS = Path("results")
@@ -108,3 +109,14 @@ def test_an_earlier_pass_does_not_hide_that_an_experiment_could_not_run():
     chaosctl("run", "--simulate", experiment("a", "nonsense = 1\n"))
     chaosctl("report", "--html")
     assert "(could not run)" in words(index()[0])
+
+
+def test_built_in_experiments_are_named_without_the_folder_of_the_installation():
+    for seed in (1, 2):
+        chaosctl("run", "--simulate", "paxos/duel", "--set", f"seed={seed}")
+    chaosctl("run", "--simulate", "etcd/lock-lease")  # An error, which names the file.
+    chaosctl("report", "--html")
+    text = "".join(map(words, index()))
+    assert "paxos/duel --set seed=2" in text
+    assert "etcd/lock-lease.toml" in text
+    assert str(experiments_folder()) not in text

@@ -18,6 +18,7 @@ import msgspec
 
 from chaosctl.analysis.history.files.folder import ORIGIN_FILE, read_json, safe_join, validate_json, write_json
 from chaosctl.analysis.history.files.run_lookup import runs_of
+from chaosctl.experiment.library import built_in_name
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 from chaosctl.support.text import printable
@@ -27,13 +28,18 @@ class Origin(msgspec.Struct, frozen=True):
     """An experiment's file, and the options of the command that change what is tested."""
 
     file: str
-    """In origin.json, relative to the folder that holds the results, so that it survives a move of the checkout."""
+    """In origin.json, relative to the folder that holds the results, so that it survives a move of the checkout.
+
+    A built-in experiment has its name instead, because its path depends on where chaosctl is installed.
+    """
     options: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, file: Path, overrides: Sequence[str] = (), *options: str) -> Self:
         """Return the origin of a command with these arguments of `--set`."""
-        return cls(str(file.resolve()), (*(f"--set {override}" for override in overrides), *options))
+        return cls(
+            built_in_name(file) or str(file.resolve()), (*(f"--set {override}" for override in overrides), *options)
+        )
 
     def with_option(self, option: str) -> "Origin":
         return Origin(self.file, (*self.options, option))
