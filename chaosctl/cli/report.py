@@ -14,6 +14,7 @@ import msgspec
 import typer
 
 from chaosctl.analysis.history.files.folder import (
+    DIAGRAM_FILE,
     HTML_INDEX_FILE,
     HTML_REPORT_FILE,
     JUNIT_FILE,
@@ -42,6 +43,9 @@ def report(
     as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Write report.html, and index.html for all results.")] = False,
     as_junit: Annotated[bool, typer.Option("--junit", help="Write junit.xml to the run folder, for CI.")] = False,
+    as_svg: Annotated[
+        bool, typer.Option("--svg", help="Write the sequence diagram to diagram.svg in the run folder.")
+    ] = False,
     as_transcript: Annotated[
         bool, typer.Option("--transcript", help="Print every event and message, one per line.")
     ] = False,
@@ -66,16 +70,22 @@ def report(
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
-    as_files = as_html or as_junit
+    as_files = as_html or as_junit or as_svg
     if [as_json, as_csv, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
         raise BadInput(
-            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit)."
+            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit, --svg)."
         )
+
+    if as_svg and (file := next((name for name in runs or [] if name.endswith(".svg")), None)):
+        raise BadInput(f"{file}: --svg takes no file name. It writes {DIAGRAM_FILE} to the run folder.")
 
     if save_baseline:
         _save_baselines(runs or [])
     elif as_files:
-        _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
+        if as_html or as_junit:
+            _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
+        if as_svg:
+            _write_diagrams(find_runs(runs or [], results))
     elif as_csv:
         _print_csv(runs or [], results)
     elif as_transcript:
@@ -259,6 +269,29 @@ def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> Non
             with progress.step(f"Writing {name}"):
                 write_text(folder / name, render(run))
             typer.echo(str(folder / name))
+
+
+def _write_diagrams(folders: list[Path]) -> None:
+    """Write the sequence diagram of each run, and print its path. Then raises BadInput if a run has none."""
+    from chaosctl.reports.sequence.of_run import diagram_of  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.sequence.svg import diagram_svg  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.story import story_of  # noqa: PLC0415 - slow to import.
+
+    problems = []
+    for folder in folders:
+        run = read_run(folder)
+        if read_search_result(folder) is not None:
+            why = "a search has one for each finding. `chaosctl report --html` shows them."
+        elif diagram := diagram_of(run):
+            story = story_of(run)
+            write_text(folder / DIAGRAM_FILE, diagram_svg(diagram, f"{story.name} ({story.label})"))
+            typer.echo(str(folder / DIAGRAM_FILE))
+            continue
+        else:
+            why = " ".join(run.recording.notes) or "it has recorded no operation, message or fault to draw."
+        problems.append(printable(f"{folder}: this run has no sequence diagram to write: {why}"))
+    if problems:
+        raise BadInput(" ".join(problems))
 
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:
