@@ -8,8 +8,9 @@ Each row says what the clients saw from the start of a fault until the recovery:
 Below the table, `untested_notes` says which faults and operations the run left out, and why.
 """
 
+from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
@@ -32,7 +33,8 @@ from chaosctl.analysis.history.event_types.runner import (
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.decide import skipped_checks
@@ -70,31 +72,42 @@ def step_headings(recording: Recording) -> StepRow:
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
     """Yield a row for each step that had an effect."""
-    step_ends = {event.fault: event for event in events_of(recording, StepEnded)}
-    if not step_ends:
-        return
-
-    # The demand has the operations that count for availability. `attributed_time_ns` is normally when one was
-    # scheduled. If it was under way when a fault began, and suffered from it, it counts from the start of that fault.
-    demand = demand_of(recording)
     ineffective = ineffective_faults(recording)
-    unreadable_ns = _unreadable_since_ns(recording)
-    step: list[FaultPeriod] = []  # One fault, or a pair.
-    for fault in demand.phases.faults:
-        step.append(fault)
-        if (step_end := step_ends.get(fault.row.name)) is None:
-            continue
-        start_ns = step[0].start_ns
-        calls = [call for call in demand.calls if start_ns <= demand.attributed_time_ns(call) < step_end.time]
-        leaders = _leaders_text(recording, fault, step_end.time)
-        if fault.row.name not in ineffective:
-            yield StepRow(
-                fault=printable(fault.row.name),
-                at=f"{start_ns / NS_PER_S:.1f} s",
-                effect=join_nonempty("; ", _results_text(calls) if recording.info.has_clients else "", leaders),
-                recovery=_recovery_text(step_end, max(each.end_ns for each in step), unreadable_ns),
-            )
-        step.clear()
+    return (step_row(recording, step) for step in recorded_steps(recording) if step.end.fault not in ineffective)
+
+
+def step_row(recording: Recording, step: RecordedStep) -> StepRow:
+    start_ns, end_ns = step.faults[0].start_ns, max(fault.end_ns for fault in step.faults)
+    return StepRow(
+        fault=printable(step.end.fault),
+        at=f"{start_ns / NS_PER_S:.1f} s",
+        effect=effect_text(recording, step.faults, step.end.time),
+        recovery=_recovery_text(step.end, end_ns, _unreadable_since_ns(recording)),
+    )
+
+
+def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> str:
+    """Say what clients saw from the start of these faults until that time, and who took over."""
+    calls = calls_between(recording, faults[0].start_ns, until_ns)
+    results = results_text(calls) if recording.info.has_clients else ""
+    return join_nonempty("; ", results, _leaders_text(recording, faults[-1], until_ns))
+
+
+def calls_between(recording: Recording, start_ns: int, until_ns: int) -> list[Call]:
+    """Return the operations of this time that count for availability.
+
+    An operation normally belongs to the time at which it was due. If it was under way when a fault began, and suffered
+    from it, it counts from the start of that fault.
+    """
+    times_ns, calls = _calls_by_time(recording)
+    return calls[bisect_left(times_ns, start_ns) : bisect_left(times_ns, until_ns)]
+
+
+@cached_per_recording
+def _calls_by_time(recording: Recording) -> tuple[list[int], list[Call]]:
+    demand = demand_of(recording)
+    calls = sorted(demand.calls, key=demand.attributed_time_ns)
+    return list(map(demand.attributed_time_ns, calls)), calls
 
 
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
@@ -121,6 +134,7 @@ def _recovery_text(step_end: StepEnded, fault_end_ns: int, unreadable_ns: int) -
     return f"recovered within {waited}"
 
 
+@cached_per_recording
 def _unreadable_since_ns(recording: Recording) -> int:
     """Return since when some read failed every time until the end of the run, or END_OF_TIME if none did.
 
@@ -155,7 +169,7 @@ def ineffective_faults(recording: Recording) -> dict[str, str]:
     return reasons
 
 
-def _results_text(calls: list[Call]) -> str:
+def results_text(calls: list[Call]) -> str:
     """Count calls by their result: "31 ok, 4 failed"."""
     if not calls:
         return "no operation"

@@ -17,8 +17,10 @@ from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
+from chaosctl.reports.episodes import episodes_of
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
+from chaosctl.reports.formatting import time_text
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.text import diagram_lines
@@ -105,10 +107,13 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
             yield escape(diagram.caption)
     if story.description:
         yield escape(story.description)
-    if facts := facts_of(run):
+    if episodes := episodes_of(run):
+        yield table(episodes.table(run.recording), (LEFT, RIGHT, LEFT, LEFT))
+        for episode in episodes.opened:
+            rows = [(time_text(detail.time_ns), detail.text) for detail in episode.details]
+            yield table([("Time", episode.row.fault), *rows], (RIGHT, LEFT))
+    elif facts := facts_of(run):
         yield table([("Time", "Fact"), *fact_rows(run, facts)], (RIGHT, LEFT))
-    if story.steps:
-        yield table(story.steps, (LEFT, RIGHT, LEFT, LEFT))
     yield from map(escape, story.not_tried)
     if story.metrics:
         yield table([("Metric", "Value", ""), *(metric[:3] for metric in story.metrics)], (LEFT, RIGHT, LEFT))

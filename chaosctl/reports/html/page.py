@@ -20,8 +20,10 @@ from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
+from chaosctl.reports.episodes import episodes_of
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
+from chaosctl.reports.formatting import time_text
 from chaosctl.reports.highlights import Highlight, metric_highlight, side_highlights
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
@@ -29,6 +31,7 @@ from chaosctl.reports.html.sequence import figure_of_run
 from chaosctl.reports.outline import outline_of
 from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.steps import step_headings
 from chaosctl.reports.story import Story, story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
@@ -87,7 +90,9 @@ def _run_page(run: StoredRun) -> str:
         title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     has_true_times = not run.recording.info.is_counterexample
     outline = outline_of(run)
-    facts = outline.as_facts() if outline else facts_of(run)
+    episodes = episodes_of(run)
+    facts = [] if episodes else outline.as_facts() if outline else facts_of(run)
+    times_ns = episodes.times_ns() if episodes else [fact.time_ns for fact in facts]
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)
     clickable = [point.call for group in operations.groups for point in group.drawn if point.call]
@@ -102,11 +107,14 @@ def _run_page(run: StoredRun) -> str:
         highlights=_highlights(run, story) if has_true_times else [],
         sides=side_highlights(run),
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
-        diagram=figure_of_run(run, [fact.time_ns for fact in facts[:MAX_TIMELINE_LINES]], clickable),
+        diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
+        episodes=episodes,
+        headings=step_headings(run.recording),
+        time_text=time_text,
         summary=summary,
         symbols=UNICODE,
         scale=scale,
-        bands=fault_bands(phases, scale),
+        bands=fault_bands(phases, scale, episodes),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
         operations=operations,
         has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,

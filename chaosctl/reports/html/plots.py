@@ -16,7 +16,7 @@ All plots over time have the same width and margins, so their axes line up. They
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby, islice
 from typing import NamedTuple
 
@@ -28,6 +28,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
+from chaosctl.reports.episodes import Episodes
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.formatting import SLICE_LABELS, format_metric, time_text, time_ticks
 from chaosctl.reports.summary import overall_value
@@ -74,12 +75,21 @@ class Band:
     width: float
     kind: str
     where: str
+    is_blamed: bool = False
+    step: str = ""
+    """The number and the name of the episode that the fault begins."""
 
 
-def fault_bands(phases: Phases, scale: Scale) -> list[Band]:
+def fault_bands(phases: Phases, scale: Scale, episodes: Episodes | None = None) -> list[Band]:
     """Return a band for each occurrence of a fault within the scale."""
     visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
-    return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
+    bands = {fault.row.occurrence: _band(fault, scale) for fault in islice(visible, MAX_BANDS)}
+    for episode in episodes.shown if episodes else ():
+        for position, fault in enumerate(episode.faults):
+            if band := bands.get(fault.row.occurrence):
+                step = "" if position else f"{episode.number} {episode.row.fault}"
+                bands[fault.row.occurrence] = replace(band, is_blamed=episode.is_blamed, step=step)
+    return list(bands.values())
 
 
 def _band(fault: FaultPeriod, scale: Scale) -> Band:

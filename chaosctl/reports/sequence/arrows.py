@@ -6,6 +6,7 @@ a message       an arrow where it was sent, and another if it arrived late or tw
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from textwrap import shorten
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.recording import Recording
@@ -16,10 +17,13 @@ from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
+from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
 FAR_CLIENT = f"{CLIENT} "
 """All clients share a lifeline. Those on the far side of a partition have a second, whose name looks the same."""
+
+MAX_ERROR_CHARS = 60
 
 MIN_LATE_NS = 20 * NS_PER_MS
 """A message that a fault delayed for longer gets a second row where it arrives."""
@@ -63,6 +67,9 @@ class Arrows:
                 operation=thread,
             )
         words = answer_words(call)
+        if self._info.recovery_timeout_ns and row.error and row.error[1:] and call.outcome != "ok":
+            # Our code for the error of a real program says little. For any status 500, it is "crash".
+            words = printable(f"{call.invoked.f}: {shorten(str(row.error[1]), MAX_ERROR_CHARS, placeholder='...')}")
         if any(thread < index < row.index for index in self._scene.calls):  # Another request stands in between.
             words += f" ({request_words(call)})"
         reply = self._replies.get(thread)
@@ -82,6 +89,7 @@ class Arrows:
             senders=(sender,),
             receivers=(client,),
             label=words,
+            remark="this write is later lost" if thread in self._scene.lost_writes else "",
             is_answer=True,
             is_marked=is_evidence,
             is_of_request=True,

@@ -27,6 +27,7 @@ from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, com
 from chaosctl.reports.sequence.plot import Plot
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.scene import Scene, choose_scene, scene_of_operations
+from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
 from chaosctl.reports.story import failed_checks
@@ -51,7 +52,9 @@ def diagram_of(run: StoredRun) -> Diagram | None:
         elif failed and not checks:
             diagram = _diagram_of_nodes(run.recording, scene_of_operations(run.recording, failed))
         else:
-            diagram = _diagram_of_nodes(run.recording, choose_scene(run.recording, failed))
+            name, failed = failure_to_draw(run, name, failed) if failed else (name, failed)
+            scene = replace(choose_scene(run.recording, failed), lost_writes=lost_operations(run))
+            diagram = _diagram_of_nodes(run.recording, scene)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error.diagnostics[0].what))
         return None
@@ -103,10 +106,12 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
     nodes = [name for name in names if name in recording.info.nodes]
     near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
     hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
+    is_opaque = recording.info.recovery_timeout_ns and not recording.info.sees_messages
+    messages = "the traffic between nodes" if is_opaque else "most heartbeats, polls and all-to-all messages"
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
-        caption=f"Left out: other operations{hidden_nodes}, and most heartbeats, polls and all-to-all messages.",
+        caption=f"Left out: other operations{hidden_nodes}, and {messages}.",
         causes=plot.causes,
         parts=list(plot.parts()),
         key_steps=list(_on_lifelines(list(key_steps_of(recording, scene)), nodes)),

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.faults.node_faults import Operator
 from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
@@ -42,6 +43,9 @@ MAX_FAULTS = 5
 
 MAX_FAULTS_OF_SMALL_RUN = 10
 """The failure of a run with no more faults than this shows them all. After `shrink`, each is needed."""
+
+MAX_STEPS_OF_SMALL_PLAN = 3
+"""The same for a stepwise run. Of a longer one, a failure shows only the steps to blame."""
 
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this counts as *scripted*, and is shown from its start."""
@@ -96,6 +100,8 @@ class Scene:
     shows_each_fault: bool = False
     """Whether even a fault of single messages gets a row of its own."""
     has_background: bool = True
+    lost_writes: frozenset[int] = frozenset()
+    """The invocations of the writes whose acknowledgements are marked as broken."""
 
     @cached_property
     def messages(self) -> list[Sent]:
@@ -203,9 +209,10 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
     scene = replace(scene, milestones=() if failed else milestones_of(recording))
     if failed:
-        scene = _with_earlier_faults(scene, Phases.of(recording).faults)
+        scene = _with_earlier_faults(scene, _related_faults(recording, scene))
     workload = workload_calls(recording)
-    if is_scripted(recording):
+    # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
+    if is_scripted(recording) and not (failed and len(recorded_steps(recording)) > MAX_STEPS_OF_SMALL_PLAN):
         scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
     early = [] if failed or is_scripted(recording) else _early_calls(recording, scene)
     scene = _with_named_calls(_with_logs(recording, scene, early), calls_of(recording))
@@ -320,6 +327,14 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
     )
     start_ns = min(starts_ns, default=0) if faults else first_ns
     return Scene(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
+
+
+def _related_faults(recording: Recording, scene: Scene) -> Sequence[FaultPeriod]:
+    """Return the faults that may have had a part in a failure. In a long plan, the system recovered between steps."""
+    steps = recorded_steps(recording)
+    if len(steps) <= MAX_STEPS_OF_SMALL_PLAN:
+        return Phases.of(recording).faults
+    return [fault for step in steps if any(each in scene.faults for each in step.faults) for fault in step.faults]
 
 
 def _with_earlier_faults(scene: Scene, faults: Sequence[FaultPeriod]) -> Scene:

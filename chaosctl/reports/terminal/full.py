@@ -24,8 +24,10 @@ from rich.text import Text
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.commands import run_argument
+from chaosctl.reports.episodes import Episodes, episodes_of
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
@@ -115,10 +117,13 @@ def _opening_section(
 
     if story.description:
         parts += ["", paragraph_of(story.description, width)]
-    facts = facts_of(run)
-    parts.append(facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
-    if story.steps:
-        parts += ["", steps_table(story.steps)]
+    episodes = episodes_of(run)
+    if episodes:
+        parts += _episode_parts(run, episodes, width, show_all=show_all)
+    if show_all or not episodes:
+        facts = facts_of(run)
+        parts.append(facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
+    parts += [""] if episodes and story.not_tried else []
     parts += [paragraph_of(line, width) for line in story.not_tried]
 
     parts.append("")
@@ -129,6 +134,15 @@ def _opening_section(
     next_step = f"Next: {story.next_command}"
     parts.append(paragraph_of(next_step, width) if wrap_command else unwrapped_line(f"  {next_step}"))
     return Group(*parts)
+
+
+def _episode_parts(run: StoredRun, episodes: Episodes, width: int, *, show_all: bool) -> list[RenderableType]:
+    """Lay out a row for each fault, and the details of the one that matters, unless all facts follow anyway."""
+    parts: list[RenderableType] = ["", steps_table(episodes.table(run.recording))]
+    for episode in () if show_all else episodes.opened:
+        rows = [(time_text(detail.time_ns), detail.text) for detail in episode.details]
+        parts += ["", paragraph_of(f"In {episode.row.fault} and after it:", width), facts_table(rows, width)]
+    return parts
 
 
 # The checks and thresholds.

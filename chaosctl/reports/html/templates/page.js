@@ -70,10 +70,12 @@
     return Math.max(LEFT, Math.min(left, width - size - 6));
   }
 
-  function drawRow(row, { x, width, wallX }, showsTime) {
+  function drawRow(row, { x, width, room, wallX }, showsTime) {
     const isBold = !row.senders && !isFold(row);
     const sign = row.kind === "violation" ? "✗ " : row.folded ? "▸ " : isFold(row) ? "⋮ " : "";
-    const lines = wrap(sign + row.text + (row.command ? `: ${row.command}` : ""), width - LEFT - 20, isBold);
+    // Words about the whole system start on the left, and so can be read without scrolling.
+    const end = row.on?.length ? width : room;
+    const lines = wrap(sign + row.text + (row.command ? `: ${row.command}` : ""), end - LEFT - 20, isBold);
     const size = Math.max(...lines.map((line) => widthOf(line, isBold)));
     const left = wordsX(row, x, size, width);
     // Words that have no room beside the marks of a note stand above them.
@@ -211,7 +213,7 @@
       const start = Math.max(0, at - ROWS_BEFORE), end = at + ROWS_AFTER;
       const shown = rows.slice(start, end).map((row) =>
         (row === rows[at] && !isFold(row) ? { ...row, classes: `${row.classes ?? ""} asked` } : row));
-      const title = line ? [...line.children].map((part) => part.textContent).join(": ") : `All around ${(time / 1e9).toFixed(3)} s`;
+      const title = line ? [...(line.closest("li") ?? line).children].map((part) => part.textContent).join(": ") : `All around ${(time / 1e9).toFixed(3)} s`;
       this.show(log, [...logFold(rows.slice(0, start), "earlier"), ...shown, ...logFold(rows.slice(end), "later")], title);
     }
 
@@ -253,7 +255,8 @@
       this.room = frame.clientWidth;
       const spacing = Math.max(MIN_SPACING, Math.min(MAX_SPACING, Math.floor((this.room - LEFT) / lifelines.length)));
       const width = Math.max(this.room, LEFT + spacing * lifelines.length);
-      const layout = { width, x: (at) => LEFT + spacing * at + Math.floor(spacing / 2), wallX: LEFT + spacing * wall };
+      this.part(".sideways").hidden = width <= this.room;
+      const layout = { width, room: this.room, x: (at) => LEFT + spacing * at + Math.floor(spacing / 2), wallX: LEFT + spacing * wall };
       const headings = lifelines.map(({ name, roles }) =>
         element("div", { class: "heading", title: `${name} ${roles}`, style: `width: ${(100 * spacing) / (width - LEFT)}%` },
           element("div", {}, element("b", { class: "name" }, name), element("small", {}, roles))));
@@ -379,7 +382,10 @@
   });
 
   for (const line of document.querySelectorAll("[data-time]")) {
-    line.onclick = () => figures[0].showTime(Number(line.dataset.time), line);
+    line.onclick = (event) => {
+      event.stopPropagation(); // The line around this button leads to the logs.
+      figures[0].showTime(Number(line.dataset.time), line);
+    };
   }
 
   // A point is too small to hit, so a click in the plot chooses the nearest.

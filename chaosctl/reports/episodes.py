@@ -1,0 +1,256 @@
+"""The timeline of a service, with one *episode* for each step of its plan, or for each fault if they are timed.
+
+    5  isolate-n1   9.1 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.3 s
+
+A default plan has 20 faults, and so about a hundred facts (facts.py), in which a reader cannot find the one fault that
+matters. An episode sums up its fault, and keeps the facts and the evidence of that time as details.
+All text is printable, but not yet escaped for HTML or Markdown.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.event_types.runner import NotRecovered
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.verdict.blame import blamed_fault
+from chaosctl.reports.evidence import MAX_FINDINGS
+from chaosctl.reports.facts import facts_of, roles_at
+from chaosctl.reports.fault_text import fault_clause
+from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.steps import (
+    StepRow,
+    calls_between,
+    effect_text,
+    ineffective_faults,
+    results_text,
+    step_headings,
+    step_row,
+)
+from chaosctl.reports.story import failed_checks
+from chaosctl.reports.summary import overall_value
+from chaosctl.support.text import plural, printable
+from chaosctl.support.units import NS_PER_S
+
+MAX_EPISODES = 100
+"""A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
+
+MAX_DETAILS = 40
+"""Facts of one episode."""
+
+
+class Detail(NamedTuple):
+    """A line of an episode."""
+
+    time_ns: int
+    text: str
+    is_harm: bool = False
+    """Whether it is the evidence of a failed check, or tells of lost writes."""
+
+
+@dataclass(eq=False)
+class Episode:
+    """One fault or a pair, and all that happened until the next."""
+
+    number: int
+    """Counts from 1."""
+    faults: Sequence[FaultPeriod]
+    row: StepRow
+    action: str
+    """What chaosctl did, as a clause."""
+    calls: Sequence[Call]
+    """Those that `row` counts."""
+    is_blamed: bool
+    has_failed_to_recover: bool
+    lost_count: int = 0
+    """The writes that were acknowledged in this time, and lost then or later."""
+    details: list[Detail] = field(default_factory=list)
+
+    @property
+    def start_ns(self) -> int:
+        return self.faults[0].start_ns
+
+    @property
+    def length_text(self) -> str:
+        """How long its faults were active, or nothing for an instant."""
+        text = f"{(max(fault.end_ns for fault in self.faults) - self.start_ns) / NS_PER_S:.1f} s"
+        return "" if text == "0.0 s" else text
+
+    @property
+    def served_share(self) -> float | None:
+        return sum(call.is_in_time for call in self.calls) / len(self.calls) if self.calls else None
+
+    @property
+    def lost_text(self) -> str:
+        return f"{self.lost_count} {plural(self.lost_count, 'write')} later lost" if self.lost_count else ""
+
+    def results_by_node(self) -> list[tuple[str, str]]:
+        """Return what the clients of each node saw, or nothing if that would only repeat `row`."""
+        by_home: defaultdict[str, list[Call]] = defaultdict(list)
+        for call in self.calls:
+            by_home[call.home].append(call)
+        if len(by_home) < 2 or self.served_share == 1:
+            return []
+        return [(printable(home), results_text(calls)) for home, calls in sorted(by_home.items())]
+
+
+class Episodes(NamedTuple):
+    """The episodes of a run, and the details that belong to none."""
+
+    before: list[Detail]
+    shown: list[Episode]
+    left_out: int
+    after: list[Detail]
+    """From the time after `duration`, when chaosctl reads what the system has kept."""
+
+    @property
+    def opened(self) -> list[Episode]:
+        """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
+        first_loss = next((episode for episode in self.shown if episode.lost_count), None)
+        return [each for each in self.shown if each.is_blamed or each is first_loss or len(self.shown) == 1]
+
+    def times_ns(self) -> list[int]:
+        """Return the times of all details, those of the opened episodes first."""
+        details = [detail for episode in [*self.opened, *self.shown] for detail in episode.details]
+        return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
+
+    def table(self, recording: Recording) -> list[StepRow]:
+        """Return headings, and a row for each episode."""
+        rows = [each.row._replace(effect=join_nonempty("; ", each.row.effect, each.lost_text)) for each in self.shown]
+        rest = [StepRow(f"... {self.left_out} more", "", "", "")] if self.left_out else []
+        return [step_headings(recording), *rows, *rest]
+
+
+def episodes_of(run: StoredRun) -> Episodes | None:
+    """Return the timeline of a stepwise run or of a service. None for any other run, and for one without faults."""
+    recording, info = run.recording, run.recording.info
+    phases = Phases.of(recording)
+    if not phases.faults or not (info.is_stepwise or info.recovery_timeout_ns):
+        return None
+    blamed = _blamed(run)
+    ineffective = ineffective_faults(recording)
+    episodes = []
+    groups = _groups(recording)
+    for number, (faults, until_ns, ended_row) in enumerate(groups, 1):
+        is_blamed = any(fault.row.occurrence in blamed for fault in faults)
+        if number <= MAX_EPISODES or is_blamed:
+            start_ns = faults[0].start_ns
+            gave_up = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
+            row = ended_row or _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
+            if all(fault.row.name in ineffective for fault in faults):
+                row = row._replace(recovery="not tried: no effect")
+            calls = calls_between(recording, start_ns, until_ns)
+            is_bad = row.recovery.startswith(("not recovered", "old data"))
+            episodes.append(Episode(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
+
+    # Place 0 is the time before the first fault, and the last place is the time after the run.
+    starts_ns = [group.faults[0].start_ns for group in groups]
+    starts_ns.append(max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns) + 1)
+    details: defaultdict[int, list[Detail]] = defaultdict(list)
+    for fact in facts_of(run):
+        if not fact.is_summed_up:
+            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
+    for lines in details.values():
+        if rest := lines[MAX_DETAILS:]:
+            lines[MAX_DETAILS:] = [Detail(rest[0].time_ns, f"{len(rest)} more facts, which `report --all` lists")]
+    lost_ns: defaultdict[int, list[int]] = defaultdict(list)
+    for time_ns in _lost_times_ns(run):
+        lost_ns[bisect_right(starts_ns, time_ns)].append(time_ns)
+    for harm in [*map(_lost_detail, lost_ns.values()), *_evidence(run)]:
+        details[bisect_right(starts_ns, harm.time_ns)].append(harm)
+    for lines in details.values():
+        lines.sort(key=lambda detail: detail.time_ns)
+
+    for episode in episodes:
+        episode.details, episode.lost_count = details[episode.number], len(lost_ns[episode.number])
+    return Episodes(details[0], episodes, len(groups) - len(episodes), details[len(starts_ns)])
+
+
+def _blamed(run: StoredRun) -> set[int]:
+    """Return the occurrences of the faults that the first failed check blames."""
+    check = next(iter(failed_checks(run).values()), None)
+    if check is None:
+        return set()
+    if fault := blamed_fault(check, run.recording):
+        return {fault.row.occurrence}
+    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
+    stuck = [step for step in recorded_steps(run.recording) if check.overdue and not step.end.has_recovered]
+    return {fault.row.occurrence for step in stuck[:1] for fault in step.faults}
+
+
+class _Group(NamedTuple):
+    """The faults of an episode, and until when its operations count. Only a step that has ended has a `row`."""
+
+    faults: Sequence[FaultPeriod]
+    until_ns: int
+    row: StepRow | None = None
+
+
+def _groups(recording: Recording) -> list[_Group]:
+    """Return the steps, and then each other fault: a timed one, or that of a step which was interrupted."""
+    phases = Phases.of(recording)
+    groups = [_Group(step.faults, step.end.time, step_row(recording, step)) for step in recorded_steps(recording)]
+    starts_ns = [fault.start_ns for fault in phases.faults]
+    for fault in phases.faults[sum(len(group.faults) for group in groups) :]:
+        following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
+        groups.append(_Group([fault], starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1))
+    return groups
+
+
+def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
+    """Return the row of a fault after which nobody waited for a recovery. So it claims none, and says what was seen."""
+    later = calls_between(recording, fault.end_ns, until_ns)
+    unserved = [call for call in later if not call.is_in_time]
+    if gave_up:
+        afterwards = "not recovered"
+    elif unserved:
+        seconds = max(0, unserved[-1].due_ns - fault.end_ns) / NS_PER_S
+        afterwards = f"{len(unserved)} of {len(later)} not served, the last after {seconds:.1f} s"
+    else:
+        afterwards = f"{len(later)} of {len(later)} served" if later else ""
+    at = f"{fault.start_ns / NS_PER_S:.1f} s"
+    return StepRow(printable(fault.row.name), at, effect_text(recording, [fault], until_ns), afterwards)
+
+
+def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
+    """Return "messages from n1 to n2 are held back; meanwhile n1 (leader) crashes"."""
+    ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
+    return "; meanwhile ".join(
+        fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+        + (", which affects nothing" if fault.row.occurrence in ineffective else "")
+        for fault in faults
+    )
+
+
+def _lost_times_ns(run: StoredRun) -> list[int]:
+    measured = overall_value(run, "lost-writes")
+    return sorted(write.time_ns for write in lost_writes(run.recording).writes) if measured and measured.value else []
+
+
+def _lost_detail(times_ns: Sequence[int]) -> Detail:
+    if len(times_ns) == 1:
+        return Detail(times_ns[0], "a write is acknowledged, and later lost", is_harm=True)
+    text = f"{len(times_ns)} writes are acknowledged from now until {time_text(times_ns[-1])}, and later lost"
+    return Detail(times_ns[0], text, is_harm=True)
+
+
+def _evidence(run: StoredRun) -> Iterator[Detail]:
+    """Yield each failure where its evidence ends, and the operations that led to the first one."""
+    for position, (name, check) in enumerate(failed_checks(run).items()):
+        timed = sorted((each for each in check.evidence if each.time_ns is not None), key=attrgetter("time_ns"))
+        cited = [] if position else [finding for finding in timed[:-1] if finding.operations]
+        for finding in cited[-MAX_FINDINGS:]:
+            yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
+        time_ns = timed[-1].time_ns if timed else check.overdue.until_ns if check.overdue else None
+        if time_ns is not None:
+            first_sentence = check.why.partition(". ")[0].removesuffix(".")  # Blame and advice follow it.
+            yield Detail(time_ns, printable(f"{name}: {first_sentence}"), is_harm=True)

@@ -1,0 +1,70 @@
+"""Chooses the operations that show how a service failed, where the evidence of its check does not.
+
+A check stops at the first wrong answer, but a report begins with the worst harm. So if writes are lost, the diagram
+shows one of them, and the read that missed it. And a node that never serves again gives no wrong answer to cite, so the
+diagram shows its last failure.
+"""
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import NotRecovered
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import first_seen_lost
+from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.words import request_words
+from chaosctl.reports.summary import overall_value
+
+
+def lost_operations(run: StoredRun) -> frozenset[int]:
+    """Return the invocations of the writes that a service has acknowledged and lost."""
+    measured = overall_value(run, "lost-writes")
+    if not run.recording.info.recovery_timeout_ns or measured is None or not measured.value:
+        return frozenset()
+    visibility = visibility_of(run.recording)
+    lost = () if visibility.is_guess else visibility.lost
+    return frozenset(write.call.invoked.index for write in lost if write.call.outcome == "ok")
+
+
+def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str, CheckResult]:
+    """Return the name and the evidence of what to draw for this failed check. Mostly, they are its own."""
+    recording = run.recording
+    lost = lost_operations(run)
+    cited = scene_of_failure(recording, check).calls if lost else {}
+    # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
+    is_shown = not lost.isdisjoint(cited) and not any(call.invoked.final for call in cited.values())
+    if lost and not is_shown and (loss := _first_loss(recording, lost)):
+        if check.counts.get("lost"):  # The check itself is about these writes.
+            return name, CheckResult(check.result, check.why, [loss])
+        return "lost-writes", CheckResult(check.result, loss.text, [loss])
+    if check.overdue and not any(each.operations for each in check.evidence) and (failure := _last_failure(recording)):
+        return name, replace(check, evidence=[*check.evidence, failure])
+    return name, check
+
+
+def _first_loss(recording: Recording, lost: frozenset[int]) -> Evidence | None:
+    reads = first_seen_lost(visibility_of(recording))
+    pairs = [(write.call, read.call) for write, read in reads.items() if write.call.invoked.index in lost]
+    if not pairs:
+        return None
+    write, read = min(pairs, key=lambda pair: pair[0].ended_ns)
+    text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'
+    times_ns = [write.ended_ns] if read.invoked.final else [write.ended_ns, read.ended_ns]
+    faults = [fault.row.occurrence for time_ns in times_ns if (fault := last_fault_before(time_ns, recording))]
+    return Evidence(text, operations=(write.invoked.index, read.invoked.index), faults=tuple(faults))
+
+
+def _last_failure(recording: Recording) -> Evidence | None:
+    for outage in events_of(recording, NotRecovered)[:1]:
+        for worst in sorted(outage.unserved, key=lambda operation: not operation.is_required)[:1]:
+            for call in reversed(calls_of(recording, worst.kind)):
+                is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
+                if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
+                    return Evidence("", operations=(call.invoked.index,))
+    return None
