@@ -28,6 +28,7 @@ from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import list_active_faults
 from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.service import failure_to_draw
 from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
@@ -77,7 +78,8 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
     has_failed = check.result == "fail"
     rows = [("expected", _expectation_text(name, check) if has_failed else "")]
     rows += [("" if number else "evidence", text) for number, text in enumerate(_finding_texts(check.evidence))]
-    rows.append(("fault", _faults_text(run.recording, check, flow)))
+    drawn_name, drawn = failure_to_draw(run, name, check) if has_failed else (name, check)
+    rows.append(("fault", _faults_text(run.recording, drawn if drawn_name == name else check, flow)))
 
     if flow is not None:
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)

@@ -7,19 +7,22 @@ diagram shows its last failure.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.runner import NotRecovered
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import first_seen_lost
-from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.words import request_words
 from chaosctl.reports.summary import overall_value
+
+MAX_FAULTS_OF_LOSS = 3
+"""If more lie between a write and its read, the diagram cites only the likeliest."""
 
 
 def lost_operations(run: StoredRun) -> frozenset[int]:
@@ -36,28 +39,37 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     """Return the name and the evidence of what to draw for this failed check. Mostly, they are its own."""
     recording = run.recording
     lost = lost_operations(run)
-    cited = scene_of_failure(recording, check).calls if lost else {}
-    # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
-    is_shown = not lost.isdisjoint(cited) and not any(call.invoked.final for call in cited.values())
-    if lost and not is_shown and (loss := _first_loss(recording, lost)):
-        if check.counts.get("lost"):  # The check itself is about these writes.
-            return name, CheckResult(check.result, check.why, [loss])
-        return "lost-writes", CheckResult(check.result, loss.text, [loss])
+    if lost and (pair := _first_loss(recording, lost)):
+        write, read = pair
+        cited = scene_of_failure(recording, check).calls
+        # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
+        is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
+        if lost.isdisjoint(cited) or is_cited_late:
+            loss = _loss_evidence(recording, write, read)
+            if check.counts.get("lost"):  # The check itself is about these writes.
+                return name, CheckResult(check.result, check.why, [loss])
+            return "lost-writes", CheckResult(check.result, loss.text, [loss])
     if check.overdue and not any(each.operations for each in check.evidence) and (failure := _last_failure(recording)):
         return name, replace(check, evidence=[*check.evidence, failure])
     return name, check
 
 
-def _first_loss(recording: Recording, lost: frozenset[int]) -> Evidence | None:
+def _first_loss(recording: Recording, lost: frozenset[int]) -> tuple[Call, Call] | None:
+    """Return the first of these writes, and the read that showed its loss."""
     reads = first_seen_lost(visibility_of(recording))
     pairs = [(write.call, read.call) for write, read in reads.items() if write.call.invoked.index in lost]
-    if not pairs:
-        return None
-    write, read = min(pairs, key=lambda pair: pair[0].ended_ns)
+    return min(pairs, key=lambda pair: pair[0].ended_ns, default=None)
+
+
+def _loss_evidence(recording: Recording, write: Call, read: Call) -> Evidence:
+    """Cite both operations, and the last faults before the read. The diagram begins with the first of those."""
+    faults = [each for each in Phases.of(recording).faults if each.end_ns >= write.ended_ns]
+    faults = [each for each in faults if each.start_ns <= read.ended_ns]
+    if len(faults) > MAX_FAULTS_OF_LOSS:
+        faults = faults[:1] if read.invoked.final else faults[-1:]
     text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'
-    times_ns = [write.ended_ns] if read.invoked.final else [write.ended_ns, read.ended_ns]
-    faults = [fault.row.occurrence for time_ns in times_ns if (fault := last_fault_before(time_ns, recording))]
-    return Evidence(text, operations=(write.invoked.index, read.invoked.index), faults=tuple(faults))
+    occurrences = tuple(fault.row.occurrence for fault in faults)
+    return Evidence(text, operations=(write.invoked.index, read.invoked.index), faults=occurrences)
 
 
 def _last_failure(recording: Recording) -> Evidence | None:
