@@ -148,6 +148,7 @@ async def _run_and_update_status(main: Main, conductor: Conductor, status: RunSt
         await main(conductor)
         status.complete = True
     finally:
+        status.zero_ns = conductor.journal.zero_ns
         status.load_end_ns = conductor.load_end_ns
         status.end_ns = conductor.grace_end_ns or conductor.journal.now_ns()
         for (node, problem), count in sorted(conductor.journal.problems.items()):

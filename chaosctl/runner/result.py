@@ -52,6 +52,8 @@ class RunStatus(msgspec.Struct):
     """Counts by node and by kind of problem, such as `{"n2": {"died": 1}}`."""
     stderr: dict[str, str] = msgspec.field(default_factory=dict)
     """Output of simulated nodes. Real nodes write their own log files."""
+    zero_ns: int | None = None
+    """Time 0 on the runtime's clock, by which the logs of real nodes are timed."""
     complete: bool = False
     """Whether the run went through all its phases."""
     interrupted: bool = False

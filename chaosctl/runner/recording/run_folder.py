@@ -128,6 +128,7 @@ class RunFolder:
             "interrupted": status.interrupted,
             "declared": msgspec.to_builtins(info),
             "problems": status.problems,
+            **({} if self.is_simulated else {"zero_ns": status.zero_ns}),
             "versions": {
                 "chaosctl": __version__,
                 "source": source_digest(),

@@ -1,7 +1,6 @@
 """The runner's ends of a node's pipes, with bounded memory and fair turns.
 
-The runner writes to each node's stdin through an `Outbox`, reads its stdout with `read_chunks`, and saves its stderr
-with `copy_to_log`.
+The runner writes to each node's stdin through an `Outbox`, and reads its stdout and stderr with `read_chunks`.
 
 Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
 it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.
@@ -14,11 +13,8 @@ import os
 import termios
 from collections import deque
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import trio
-
-from chaosctl.support.masking import LogMask
 
 CHUNK_BYTES = 1 << 14
 """Size of one read: a few hundred lines, which the runner handles in a few milliseconds."""
@@ -28,11 +24,6 @@ PIPE_BYTES = 1 << 16
 
 MAX_QUEUE_BYTES = 64 << 20
 """Bounds an Outbox with few but long lines, for example while its node is paused."""
-
-MAX_LOG_BYTES = 10 << 20
-"""Bounds a node's stderr log, which all its restarts share."""
-
-LOG_FULL_NOTICE = b"\nchaosctl: the log is full: what this node wrote after this was dropped\n"
 
 
 class Outbox:
@@ -117,34 +108,6 @@ async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:
         if not data:
             return
         yield data
-
-
-async def copy_to_log(descriptor: int, path: Path) -> None:
-    """Append the data of a pipe to a log, with secrets masked, until the log reaches `MAX_LOG_BYTES`.
-
-    Write errors are ignored: the recorder uses the same disk and reports them.
-    """
-    with path.open("ab", buffering=0) as log:
-        room = MAX_LOG_BYTES - log.tell()
-
-        def write(data: bytes) -> None:
-            nonlocal room
-            if room <= 0:
-                return
-            if len(data) >= room:
-                data = data[:room] + LOG_FULL_NOTICE
-            room -= len(data)
-            try:
-                log.write(data)
-            except OSError:
-                room = 0
-
-        mask = LogMask()
-        try:
-            async for data in read_chunks(descriptor):
-                write(mask.feed(data))
-        finally:
-            write(mask.flush())
 
 
 def _unread_bytes(descriptor: int) -> int:

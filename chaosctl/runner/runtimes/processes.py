@@ -35,7 +35,8 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall, cpu_wait_ns
 from chaosctl.runner.runtimes.lines import LineSplitter
-from chaosctl.runner.runtimes.pipes import PIPE_BYTES, Outbox, copy_to_log, read_chunks
+from chaosctl.runner.runtimes.log_writer import LogWriter
+from chaosctl.runner.runtimes.pipes import PIPE_BYTES, Outbox, read_chunks
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, Timer
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
@@ -82,6 +83,7 @@ class Processes:
         self._running: dict[str, _Process] = {}
         self._unread_line_counts: dict[str, int] = {}
         self._stderr_logs: dict[str, _StderrLog] = {}
+        self._log_writers: dict[Path, LogWriter] = {}
         self._input_allowed = trio.Event()
         self._input_allowed.set()
         # Background tasks must live as long as the caller's `async with` block, and synchronous methods add to them.
@@ -233,9 +235,10 @@ class Processes:
 
     async def _read_output(self, process: _Process, pipes: _NodePipes, lines: LineSplitter, log: Path) -> None:
         """Report stdout and copy stderr to `log`, until both close or DRAIN_TIMEOUT_S after the process exits."""
+        writer = self._log_writers.setdefault(log, LogWriter(log, self.now_ns))
         with process.drain_scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(copy_to_log, pipes.stderr, log)
+                nursery.start_soon(writer.copy, pipes.stderr)
                 async for data in read_chunks(pipes.stdout):
                     self._report_lines(process.launch.node, lines, data)
 

@@ -331,17 +331,38 @@ def test_a_flooding_node_does_not_starve_another(run):
     run(scenario)
 
 
-@pytest.mark.thorough
-def test_the_stderr_log_is_truncated_at_10_mib(run, tmp_path):
+@pytest.mark.parametrize("line", ["x", "request 17 " + "x" * 500], ids=["many lines", "many bytes"])
+def test_a_flood_on_stderr_is_thinned_and_hides_no_later_line(run, tmp_path, line):
     async def scenario(cluster):
-        cluster.start("n1", "sh", "-c", "echo I complain >&2; yes x | head -c 12000000 >&2")
+        flood = f"yes {line} | head -c 30000000"
+        cluster.start("n1", "sh", "-c", f"(echo I complain; {flood}; echo; echo I give up; {flood}) >&2")
         await cluster.wait_for_exit("n1")
 
     run(scenario)
     log = (tmp_path / "n1" / "stderr.log").read_bytes()
-    assert log.startswith(b"I complain\nx\n")
-    assert 10 * MIB < len(log) < 10 * MIB + 200
-    assert b"dropped" in log[-100:]
+    assert log.startswith(f"I complain\n{line}\n".encode())
+    assert b"\nI give up\n" in log
+    assert len(log) < 11 * MIB
+    assert log.count(b"\n") < 150_000
+    assert b"lines were dropped" in log[-100:]
+
+
+def test_each_line_on_stderr_has_its_time_across_restarts(run, tmp_path):
+    bounds_ns = []
+
+    async def scenario(cluster):
+        for word in ("first", "second"):
+            bounds_ns.append(cluster.runtime.now_ns())
+            cluster.exits.clear()
+            cluster.start("n1", "sh", "-c", f"printf {word} >&2; kill -9 $$")
+            await cluster.wait_for_exit("n1")
+        bounds_ns.append(cluster.runtime.now_ns())
+
+    run(scenario)
+    assert (tmp_path / "n1" / "stderr.log").read_text() == "first\nsecond\n"
+    first_end, first_ns, second_end, second_ns = map(int, (tmp_path / "n1" / "stderr.times").read_text().split())
+    assert (first_end, second_end) == (6, 13)
+    assert bounds_ns[0] < first_ns < bounds_ns[1] < second_ns < bounds_ns[2]
 
 
 def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path):
