@@ -17,6 +17,7 @@ from chaosctl.analysis.history.event_types.runner import Exited
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
+from chaosctl.analysis.history.files.node_logs import has_timed_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
@@ -47,7 +48,8 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         yield from _failures_by_design(run, verdict)
         yield from _broadcast_storm_hint(run)
         yield from _why_final_reads_were_stale(run, verdict)
-        yield from _stderr_of_suspects(run, verdict)
+        if verdict.verdict != "fail" or not has_timed_logs(run):  # Otherwise `logs.py` quotes better lines.
+            yield from _stderr_of_suspects(run, verdict)
     elif "effects" in verdict.checks:
         yield verdict.checks["effects"].why  # It says how long chaosctl waited for late duplicates.
 

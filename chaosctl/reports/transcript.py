@@ -5,7 +5,7 @@
     0.011049  n1    delivered  propose c1>n1#1
 
 The columns are the time in seconds, the actor (a client or a node), a verb, and details. The lines merge the four logs
-of a run: operations, messages, events and faults.
+of a run: operations, messages, events and faults. What services have printed stands among them.
 
 "propose c1>n1#1" is the first message of the type propose from c1 to n1. Experiment files name the message that
 triggers a fault in the same terms. Traffic on other links does not change this name, so two runs differ in few lines.
@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
@@ -57,7 +58,8 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     yield f"# {story.name}: {story.tested}"
 
     formatter = _Formatter(recording)
-    for row in rows_in_order(recording):
+    rows: Iterator[Row | LogLine] = merge(rows_in_order(recording), read_node_logs(run), key=attrgetter("time"))
+    for row in rows:
         if end_ns is not None and row.time >= end_ns:
             break
         line = formatter.line(row)  # Also before `start_ns`, so that messages keep their numbers.
@@ -161,16 +163,19 @@ class _Formatter:
         self._sent_counts: Counter[tuple[str, str, str]] = Counter()
         self._messages: dict[int, _SentMessage] = {}
 
-    def line(self, row: Row) -> str | None:
+    def line(self, row: Row | LogLine) -> str | None:
         """Return the line for a row, or None if it is omitted."""
         entry = self._entry(row)
         if entry is None:
             return None
-        actor, verb, details = map(printable, entry)
+        actor, verb = printable(entry.actor), printable(entry.verb)
+        details = printable(entry.details, MAX_LINE_BYTES) if isinstance(row, LogLine) else printable(entry.details)
         return f"{row.time / NS_PER_S:10.6f}  {actor:<{self._actor_columns}}  {verb:<9}  {details}".rstrip()
 
-    def _entry(self, row: Row) -> _Entry | None:
+    def _entry(self, row: Row | LogLine) -> _Entry | None:
         match row:
+            case LogLine():
+                return _Entry(row.node, "printed", row.text)
             case MessageRow():
                 return self._departure(row) if row.status == "sent" else self._arrival(row)
             case Operation():

@@ -21,6 +21,7 @@ from chaosctl.reports.episodes import episodes_of
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.formatting import time_text
+from chaosctl.reports.logs import quotes_of
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.text import diagram_lines
@@ -101,6 +102,9 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
         sentences.append(f"Reproduce: {story.reproduce_command}")
     yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
 
+    if quotes := quotes_of(run):
+        yield escape(quotes.heading())
+        yield _code_block(f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in quotes.in_order())
     if story.verdict == "fail" and (diagram := diagram_of(run)):
         yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
         if diagram.is_whole:

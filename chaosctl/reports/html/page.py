@@ -28,6 +28,7 @@ from chaosctl.reports.highlights import Highlight, metric_highlight, side_highli
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_run
+from chaosctl.reports.logs import merged_logs, quotes_of
 from chaosctl.reports.outline import outline_of
 from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
@@ -40,6 +41,7 @@ from chaosctl.support.text import printable
 TEMPLATES = Path(__file__).parent / "templates"
 
 MAX_TIMELINE_LINES = 100
+MAX_LOG_LINES = 10_000
 
 
 def render(run: StoredRun) -> str:
@@ -111,6 +113,8 @@ def _run_page(run: StoredRun) -> str:
         episodes=episodes,
         headings=step_headings(run.recording),
         time_text=time_text,
+        quotes=quotes_of(run),
+        logs=merged_logs(run, MAX_LOG_LINES),
         summary=summary,
         symbols=UNICODE,
         scale=scale,
@@ -158,7 +162,7 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     environment.filters["printable"] = printable
-    for name, file in (("page_css", "page.css"), ("page_js", "page.js")):
+    for name, file in (("page_css", "page.css"), ("page_js", "page.js"), ("logs_js", "logs.js")):
         content = (TEMPLATES / file).read_text(encoding="utf-8")
         environment.globals[name] = Markup(content)  # noqa: S704 - our own files.
     return environment

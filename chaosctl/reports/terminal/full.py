@@ -28,6 +28,7 @@ from chaosctl.reports.episodes import Episodes, episodes_of
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.formatting import time_text
+from chaosctl.reports.logs import merged_logs, quotes_of
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
@@ -43,14 +44,17 @@ from chaosctl.reports.terminal.parts import (
     highlights_table,
     indented,
     paragraph_of,
+    quotes_block,
     steps_table,
     unwrapped_line,
     verdict_style,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
-from chaosctl.support.text import printable
+from chaosctl.support.text import plural, printable
 
 TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
+
+MAX_LOG_LINES = 300
 
 MIN_SIDE_BY_SIDE_WIDTH = 110
 GAP_BETWEEN_RUNS = 4
@@ -66,7 +70,7 @@ def standard_console() -> Console:
 
 
 def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
-    """Print the report. `show_all` adds all facts, thresholds and metrics."""
+    """Print the report. `show_all` adds all facts, thresholds and metrics, and the logs of services."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
@@ -78,6 +82,8 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     console.print(_timeline_section(run, symbols, console.width))
     if run.metrics:
         console.print(_metrics_section(run, console.width, show_all=show_all), crop=False)
+    if show_all:
+        console.print(_log_section(run), crop=False)
     console.print(_problem_section(run))
     console.print(Text(printable(str(run.folder)), style="dim", overflow="fold"))
 
@@ -113,6 +119,8 @@ def _opening_section(
     story = story_of(run)
     parts: list[RenderableType] = [headline(story, symbols)]
     parts += [paragraph_of(reason, width) for reason in story.reasons]
+    if quotes := quotes_of(run):
+        parts.append(quotes_block(quotes, width))
     parts.append(paragraph_of(f"Tested: {story.tested}", width))
 
     if story.description:
@@ -220,7 +228,7 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
     return Group(*lines, Text(legend(symbols), style="dim"), Text(""))
 
 
-# The metrics and problems.
+# The metrics, logs and problems.
 
 
 def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> RenderableType:
@@ -244,6 +252,22 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
         return Group(*parts, "")
     hint = unwrapped_line(f"{omitted} more metrics: chaosctl report --all {run_argument(run)}", "dim")
     return Group(*parts, hint, "")
+
+
+def _log_section(run: StoredRun) -> RenderableType:
+    """Return what the services have printed, among the faults, without what they print all the time."""
+    rows, left_out = merged_logs(run, MAX_LOG_LINES, with_routine=False)
+    if not rows:
+        return Group()
+    node_width = max(len(row.node) for row in rows)
+    lines = [
+        unwrapped_line(f"{row.time:>10}  {row.node or '--':<{node_width}}  {row.text}", "" if row.node else "bold")
+        for row in rows
+    ]
+    if left_out:
+        command = f"chaosctl report --transcript {run_argument(run)}"
+        lines.append(unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))
+    return Group(_title("logs"), *lines, "")
 
 
 def _problem_section(run: StoredRun) -> RenderableType:

@@ -17,12 +17,14 @@ from rich.text import Text
 
 from chaosctl.reports.facts import LEFT_OUT
 from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.logs import MAX_QUOTES, Quotes
 from chaosctl.reports.outline import Line, Outline
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story
 from chaosctl.reports.symbols import Symbols
+from chaosctl.support.text import shorten
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
 """The Rich style of each verdict. A run is "broken" if it ended without one."""
@@ -31,6 +33,7 @@ VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "bro
 INDENT = 2
 COLUMN_GAP = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
+MIN_QUOTE_WIDTH = 30
 MIN_TABLE_WIDTH = 50  # In a narrower table, even short words are broken.
 
 SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms)\b|%)")
@@ -83,6 +86,19 @@ def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, wid
         texts.append(unwrapped_line(f"  {drawing}{time_text(line.row.step.time_ns):>{time_width}}  {first}"))
         texts += [unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others]
     return Group(*texts)
+
+
+def quotes_block(quotes: Quotes, width: int, limit: int = MAX_QUOTES, rows_each: int = 3) -> RenderableType:
+    """Lay out at most `limit` lines of the logs below their heading, each cut to about `rows_each` rows."""
+    shown = quotes.in_order(limit)
+    time_width, node_width = max(len(quote.time) for quote in shown), max(len(quote.node) for quote in shown)
+    texts = []
+    for quote in shown:
+        label = f"    {quote.time:>{time_width}}  {quote.node:<{node_width}}  "
+        room = max(MIN_QUOTE_WIDTH, width - len(label))
+        rows = wrap(shorten(quote.text, room * rows_each - len(quote.repeats)) + quote.repeats, room)
+        texts.append(Text.assemble((label, "dim"), ("\n" + " " * len(label)).join(rows), overflow="fold"))
+    return Group(paragraph_of(quotes.heading(limit), width), *texts)
 
 
 def steps_table(steps: Sequence[StepRow]) -> RenderableType:

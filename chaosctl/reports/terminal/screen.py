@@ -29,6 +29,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.highlights import in_brief
+from chaosctl.reports.logs import Quotes, quotes_of
 from chaosctl.reports.outline import Need, Outline, outline_of
 from chaosctl.reports.refusals import refusals_note
 from chaosctl.reports.searches import baseline_text
@@ -46,6 +47,7 @@ from chaosctl.reports.terminal.parts import (
     highlights_table,
     outline_block,
     paragraph_of,
+    quotes_block,
     steps_table,
     unwrapped_line,
     wrap_text,
@@ -54,6 +56,8 @@ from chaosctl.support.text import plural, printable
 
 SCREEN_ROWS = 23
 """A terminal has 24 rows, and the next prompt takes one."""
+
+MAX_QUOTE_ROWS = 4
 
 MAX_NOTE_ROWS = 4
 """A long list of problems or of faults that were not tried must leave room for the rest."""
@@ -123,6 +127,7 @@ class _Priority(IntEnum):
     NEXT = auto()  # The command that shows more. It comes early, because it leads to all that is left out.
     TESTED = auto()
     REASONS = auto()
+    LOGS = auto()
     CAVEATS = auto()
     METRICS = auto()
     DIAGRAM = auto()
@@ -144,6 +149,8 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     story = story_of(run, report_options=())
     yield _Section(_Priority.VERDICT, [headline(story, symbols)])
     yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
+    if quotes := quotes_of(run):
+        yield _Section(_Priority.LOGS, _quote_versions(quotes, width))
     yield _Section(_Priority.TESTED, [paragraph_of(f"Tested: {story.tested}", width)])
 
     if story.verdict == "fail" and (diagram := diagram_of(run)):
@@ -177,6 +184,12 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     yield _Section(_Priority.NEXT, [unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)
+
+
+def _quote_versions(quotes: Quotes, width: int) -> Iterator[RenderableType]:
+    """Yield ever fewer lines of the logs. One or two may take a second row each."""
+    for limit in range(min(len(quotes.ranked), MAX_QUOTE_ROWS), 0, -1):
+        yield quotes_block(quotes, width, limit, rows_each=min(2, MAX_QUOTE_ROWS // limit))
 
 
 def _outline_versions(outline: Outline, description: str, symbols: Symbols, width: int) -> Iterator[RenderableType]:

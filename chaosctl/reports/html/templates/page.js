@@ -374,6 +374,7 @@
   // The keys work without a click, on the first figure in sight. Where it has no further row, they scroll as usual.
   document.addEventListener("keydown", (event) => {
     const by = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1, Escape: 0 }[event.key];
+    if (event.target.closest?.("#logs")) return; // Its fields and its rows need these keys.
     if (by === undefined || event.altKey || event.ctrlKey || event.metaKey || event.shiftKey) return;
     const inSight = figures.filter((figure) => figure.isInSight());
     const figure = inSight.find(({ root }) => root.contains(event.target)) ?? inSight[0];
@@ -401,6 +402,8 @@
       const away = Math.hypot(x + width / 2 - event.clientX, y + height / 2 - event.clientY);
       if (away < distance) [nearest, distance] = [point, away];
     }
-    if (nearest) showOperation(nearest);
+    if (!nearest || !figures.length) return;
+    event.preventDefault(); // Or logs.js would scroll away from the diagram.
+    showOperation(nearest);
   });
 })();

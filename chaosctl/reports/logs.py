@@ -1,0 +1,340 @@
+"""Chooses the lines of the services' logs that may explain a failure.
+
+    Logged between partition (1.000 s) and the violation (2.140 s):
+    2.013 s  n2  WARNING no heartbeat, promoting myself
+
+No rule here knows what a word means. Lines that are equal apart from numbers, IDs and paths have one *template*. A
+template is *routine* if the nodes print it all the time, as they do with an access log. Of the other lines between the
+fault and the violation, those come first that are rare, and that the nodes had not printed before any fault.
+"""
+
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from heapq import merge
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import Exited
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import CheckResult, Rank, Verdict
+from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, has_timed_logs, read_node_logs
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.reports.fault_text import describe_fault
+from chaosctl.reports.formatting import time_text
+from chaosctl.reports.story import failed_checks
+from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
+from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
+
+MAX_QUOTES = 4
+MAX_QUOTE_CHARS = 200
+MAX_LINE_CHARS = 600
+
+LOG_DELAY_NS = 50 * NS_PER_MS
+"""A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""
+
+MAX_RARE_COUNT = 3
+"""A node that prints a template more often between the fault and the violation is probably retrying something."""
+
+MIN_VARIANTS = 6
+"""If so many templates differ in only one word, that word is a value, such as the name of a key."""
+
+MAX_COMPARED_TEMPLATES = 5000
+MAX_TEMPLATE_WORDS = 40
+
+WORD = re.compile(r"[\w/#]+")
+REQUEST = re.compile(r"[A-Z]{3,7} +\"?/[^\s\"]*(?: HTTP/[\d.]+\"? \d{3}\b.*)?")
+"""The method and path of an HTTP request, and in an access log also its status."""
+DIGITS_AS_HASH = str.maketrans("0123456789", "#" * 10)
+
+TIMESTAMP = re.compile(
+    r"(?:\b(?:time|ts)=)?[\[\"]?(?:\d{4}[-/]\d\d[-/]\d\d[T ]+|\d\d[ /]\w{3}[ /]\d{4}[ :])?"
+    r"\d\d?:\d\d:\d\d(?:[.,]\d+)?(?:Z| ?[-+]\d\d:?\d\d| UTC)?[\]\"]? ?"
+)
+MAX_TIMESTAMP_COLUMN = 12
+"""A time further to the right is part of the message."""
+
+STACK_FRAME = re.compile(
+    r"\s\s|\W*$|Traceback \(most recent|During handling of the|The above exception was|Exception occurred during proc"
+)
+"""Indented lines, rules, and what Python prints around a stack. The line with the error itself does not match."""
+
+
+class Quote(NamedTuple):
+    """The first of `times` lines with one template from one node. `text` is printable."""
+
+    line: LogLine
+    text: str
+    times: int
+
+    @property
+    def time(self) -> str:
+        return time_text(self.line.time)
+
+    @property
+    def node(self) -> str:
+        return printable(self.line.node)
+
+    @property
+    def repeats(self) -> str:
+        return f" ({self.times} times)" if self.times > 1 else ""
+
+
+class Quotes(NamedTuple):
+    """What the nodes printed before a violation."""
+
+    period: str
+    """Such as "between crash-leader (1.000 s) and the violation (2.140 s)"."""
+    ranked: list[Quote]
+    """At most MAX_QUOTES, the most telling first."""
+    total: int
+    """Of all that could have been quoted."""
+    is_thinned: bool
+    """Whether a full log has dropped lines by then."""
+
+    def heading(self, limit: int = MAX_QUOTES) -> str:
+        part = f", {limit} of {self.total} unusual lines" if limit < self.total else ""
+        return f"Logged {self.period}{part}{' (a full log dropped some)' if self.is_thinned else ''}:"
+
+    def in_order(self, limit: int = MAX_QUOTES) -> list[Quote]:
+        return sorted(self.ranked[:limit], key=lambda quote: quote.line.time)
+
+
+class LogRow(NamedTuple):
+    """A line of the merged logs, or the start or end of a fault, or the violation. All text is printable."""
+
+    time_ns: int
+    node: str
+    text: str
+    kind: str
+    """One of "line", "routine", "quoted", "fault" and "violation"."""
+
+    @property
+    def time(self) -> str:
+        return time_text(self.time_ns)
+
+
+class MergedLogs(NamedTuple):
+    """The rows of all nodes in order of time, and how many lines had no room."""
+
+    rows: list[LogRow]
+    left_out: int
+
+
+def quotes_of(run: StoredRun) -> Quotes | None:
+    """Return the lines to quote for a run of services that has failed, or None if there are none."""
+    if quotes_of not in run.recording.cache:
+        window = _window_of(run)
+        run.recording.cache[quotes_of] = window and _choose_quotes(_logs_of(run), window)
+    quotes: Quotes | None = run.recording.cache[quotes_of]
+    return quotes
+
+
+def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> MergedLogs:
+    """Return at most `limit` lines among the faults. Routine lines give way first, then those far from the failure."""
+    logs, window, quotes = _logs_of(run), _window_of(run), quotes_of(run)
+    if not logs.lines:
+        return MergedLogs([], 0)
+    quoted = {id(quote.line) for quote in quotes.ranked} if quotes else set()
+    focus_ns = quotes.ranked[0].line.time if quotes else window.start_ns if window else 0
+
+    def dispensability(index: int) -> tuple[bool, bool, bool, int]:
+        line, template = logs.lines[index], logs.templates[index]
+        is_frequent = len(logs.by_template[template]) > limit // 10
+        return id(line) not in quoted, template in logs.routine, is_frequent, abs(line.time - focus_ns)
+
+    wanted = [index for index, template in enumerate(logs.templates) if with_routine or template not in logs.routine]
+    rows = []
+    for index in sorted(sorted(wanted, key=dispensability)[:limit]):
+        line = logs.lines[index]
+        kind = "quoted" if id(line) in quoted else "routine" if logs.templates[index] in logs.routine else "line"
+        rows.append(LogRow(line.time, printable(line.node), printable(line.text, MAX_LINE_CHARS), kind))
+    marks = sorted(_marks(run.recording, window))
+    return MergedLogs(list(merge(marks, rows, key=attrgetter("time_ns"))), len(logs.lines) - len(rows))
+
+
+def _marks(recording: Recording, window: "_Window | None") -> Iterator[LogRow]:
+    phases = Phases.of(recording)
+    for fault in phases.faults:
+        name = printable(fault.row.name)
+        yield LogRow(fault.start_ns, "", f"{name} starts: {describe_fault(fault.row, recording.info.nodes)}", "fault")
+        if fault.start_ns < fault.end_ns < phases.end_ns:
+            yield LogRow(fault.end_ns, "", f"{name} ends", "fault")
+    if window and window.violation_ns is not None:
+        yield LogRow(window.violation_ns, "", printable(f"{window.check} is violated"), "violation")
+
+
+# The time between the fault and the violation.
+
+
+class _Window(NamedTuple):
+    check: str
+    start_ns: int
+    end_ns: int
+    violation_ns: int | None
+    """None if the run does not show when the damage was done."""
+    period: str
+
+
+def _window_of(run: StoredRun) -> _Window | None:
+    if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
+        return None
+    name, check = next(iter(failed_checks(run).items()), ("", CheckResult(Verdict.FAIL)))  # Or a threshold has failed.
+    faults = Phases.of(run.recording).faults
+    violation_ns = _violation_ns(run.recording, check)
+    cited_ns = _cited_ns(check) if violation_ns is None else violation_ns
+    fault = _fault_of(check, faults, cited_ns)
+    start_ns = fault.start_ns if fault else 0
+    since = f"{printable(fault.row.name, 40)} ({time_text(start_ns)})" if fault else "the start"
+    if violation_ns is not None and violation_ns >= start_ns:
+        period = f"between {since} and the violation ({time_text(violation_ns)})"
+        return _Window(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
+
+    # A write is often lost only when its fault ends. What follows the next fault belongs to that one.
+    is_blamed = fault is not None and any(evidence.faults for evidence in check.evidence)
+    over_ns = max(fault.end_ns, cited_ns or 0) if fault and is_blamed else END_OF_TIME
+    if later := [other.start_ns for other in faults if other.start_ns > over_ns]:
+        return _Window(name, start_ns, later[0], None, f"between {since} and the next fault")
+    return _Window(name, start_ns, END_OF_TIME, None, f"since {since}")
+
+
+def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
+    """Return when the violation was seen. None for a final read or an outage, whose evidence precedes their cause."""
+    if check.contradiction is not None:
+        wrong = (call for call in calls_of(recording) if call.invoked.index == check.contradiction.stuck)
+        return next((call.ended_ns for call in wrong if not call.invoked.final), None)
+    if check.counts.get("exits"):
+        return next((event.time for event in events_of(recording, Exited) if not event.expected), None)
+    return _cited_ns(check) if check.rank is Rank.PROTOCOL and check.overdue is None else None
+
+
+def _cited_ns(check: CheckResult) -> int | None:
+    times_ns = [evidence.time_ns for evidence in check.evidence if evidence.time_ns is not None]
+    return max(times_ns, default=check.overdue.since_ns if check.overdue else None)
+
+
+def _fault_of(check: CheckResult, faults: Sequence[FaultPeriod], cited_ns: int | None) -> FaultPeriod | None:
+    """Return the fault that the check blames, or else the last one before `cited_ns`. Without a time, any may count."""
+    blamed = next((evidence.faults for evidence in check.evidence if evidence.faults), ())
+    if named := [fault for fault in faults if fault.row.occurrence in blamed]:
+        return named[0]
+    if cited_ns is None:
+        return faults[-1 if check.rank is Rank.PROGRESS else 0] if faults else None
+    return next((fault for fault in reversed(faults) if fault.start_ns <= cited_ns), None)
+
+
+# Templates, and which of them are routine.
+
+_Template = tuple[str, ...]
+
+
+class _Logs(NamedTuple):
+    lines: list[LogLine]
+    templates: list[_Template]
+    """Of each line."""
+    by_template: dict[_Template, list[LogLine]]
+    routine: set[_Template]
+    first_fault_ns: int
+
+
+def _logs_of(run: StoredRun) -> _Logs:
+    if _logs_of not in run.recording.cache:
+        lines = read_node_logs(run)
+        templates = _templates_of(lines)
+        by_template = defaultdict(list)
+        for line, template in zip(lines, templates, strict=True):
+            by_template[template].append(line)
+        phases = Phases.of(run.recording)
+        routine = {template for template, alike in by_template.items() if _is_routine(alike, phases)}
+        run.recording.cache[_logs_of] = _Logs(lines, templates, by_template, routine, phases.faults_start_ns or 0)
+    logs: _Logs = run.recording.cache[_logs_of]
+    return logs
+
+
+def _templates_of(lines: Iterable[LogLine]) -> list[_Template]:
+    """Return the words of each line, with one "#" in place of each run of values."""
+
+    @cache
+    def words_of(text: str) -> _Template:
+        words = ["#" if "#" in word or "/" in word else word for word in WORD.findall(text)]
+        return tuple(word for before, word in pairwise(["", *words]) if (before, word) != ("#", "#"))
+
+    templates = [words_of(REQUEST.sub("#", line.text).translate(DIGITS_AS_HASH)) for line in lines]
+    compared = [words for words in dict.fromkeys(templates) if 1 < len(words) <= MAX_TEMPLATE_WORDS]
+    variants = defaultdict(list)
+    for words in compared[:MAX_COMPARED_TEMPLATES]:
+        for at in range(len(words)):
+            general = (*words[:at], "#", *words[at + 1 :])
+            if set(general) != {"#"}:
+                variants[general].append(words)
+    merged = {words: general for general, alike in variants.items() if len(alike) >= MIN_VARIANTS for words in alike}
+    return [merged.get(words, words) for words in templates]
+
+
+def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
+    """Return whether the nodes print these lines of one template whether or not anything is wrong."""
+    if lines[0].text.startswith(DROPPED_PREFIX):
+        return False
+    times_by_node = defaultdict(list)
+    for line in lines:
+        if line.time >= 0:
+            times_by_node[line.node].append(line.time)
+    calm_ns = phases.faults_start_ns or phases.end_ns // 2
+    for times_ns in times_by_node.values():
+        if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:
+            return True
+        # A timer may be too slow to show before the first fault.
+        gaps_ns = [later - earlier for earlier, later in pairwise(times_ns)]
+        if len(gaps_ns) > 1 and max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1]) < 1.2 * min(gaps_ns):
+            return True
+    seconds = {line.time // NS_PER_S for line in lines}
+    is_throughout = len(seconds) > max(MAX_RARE_COUNT, phases.end_ns / NS_PER_S / 2)
+    return is_throughout and any(0 <= line.time < calm_ns for line in lines)
+
+
+# The quotes.
+
+
+def _choose_quotes(logs: _Logs, window: _Window) -> Quotes | None:
+    groups: defaultdict[tuple[str, _Template], list[LogLine]] = defaultdict(list)
+    is_thinned = False
+    for line, template in zip(logs.lines, logs.templates, strict=True):
+        if window.start_ns <= line.time <= window.end_ns:
+            is_thinned |= line.text.startswith(DROPPED_PREFIX)
+            if template not in logs.routine and not line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX)):
+                groups[line.node, template].append(line)
+    messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)} or groups
+
+    ranked = []
+    nodes_by_template: Counter[_Template] = Counter()
+    for order, ((_, template), lines) in enumerate(messages.items()):
+        is_known = logs.by_template[template][0].time < logs.first_fault_ns  # As what each start prints.
+        dullness = is_known + (len(lines) > MAX_RARE_COUNT) + nodes_by_template[template]
+        nodes_by_template[template] += 1
+        # Among equals, take those nearest to the violation. If its time is unknown, take those nearest to the fault.
+        ranked.append((dullness, order if window.violation_ns is None else -order, lines))
+    best = [lines for *_, lines in sorted(ranked)[:MAX_QUOTES]]
+    quotes = [Quote(lines[0], printable(_message_of(lines[0].text), MAX_QUOTE_CHARS), len(lines)) for lines in best]
+    return Quotes(window.period, quotes, len(ranked), is_thinned) if quotes else None
+
+
+def _message_of(text: str) -> str:
+    """Return a line without its own timestamp, and a line of JSON with its message first, so that it fits a row."""
+    try:
+        fields = json.loads(text)
+    except (ValueError, RecursionError):
+        fields = None
+    if isinstance(fields, dict) and (key := next((key for key in ("msg", "message") if key in fields), None)):
+        others = (f"{name}={value}" for name, value in fields.items() if name not in (key, "time", "ts", "timestamp"))
+        return " ".join([str(fields[key]), *others])
+    stamp = TIMESTAMP.search(text)
+    if stamp and stamp.start() <= MAX_TIMESTAMP_COLUMN and stamp.end() < len(text):
+        text = text[: stamp.start()] + text[stamp.end() :]
+    return text.strip()

@@ -1,0 +1,144 @@
+"""Which lines of the services' logs a report quotes, and where it shows all of them."""
+
+from io import StringIO
+
+import pytest
+from rich.console import Console
+
+from chaosctl.analysis.history.files.findings import Rank
+from chaosctl.reports.ci import markdown
+from chaosctl.reports.html import page
+from chaosctl.reports.logs import merged_logs, quotes_of
+from chaosctl.reports.terminal import full, screen
+from chaosctl.reports.transcript import transcript
+from chaosctl.support.errors import BadInput
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+
+ZERO_NS = 700 * MS
+CAUSE = (3000, "n2", "no heartbeat, taking over")
+ACCESS_LOG = [
+    (at_ms, "n1", f'10.0.0.{at_ms % 7} [{at_ms}] "GET /kv/{"abc"[at_ms % 3]} HTTP/1.1" 200 OK')
+    for at_ms in range(0, 10_000, 100)
+]
+
+
+def logged(store, lines, *, at_ms=4000, blamed=(), **check):
+    """Return a failed run of a service with these lines (ms, node, text), and faults from 2 to 5 s and 7 to 8 s."""
+    builder = RunBuilder(pattern="", sees_messages=False, workload="register")
+    builder.fault(2000, 5000, name="first", targets=("n1",)).fault(7000, 8000, name="second", targets=("n3",))
+    for call_ms in range(0, 10_000, 100):
+        builder.call(call_ms, 5)
+    evidence = {"text": "It went wrong", "time_ns": at_ms and at_ms * MS, "faults": blamed, "node": "n1"}
+    failed = {"result": "fail", "why": "It went wrong.", "evidence": [evidence]} | check
+    run = store(builder, {"verdict": "fail", "as_expected": False, "checks": {"some-check": failed}}, zero_ns=ZERO_NS)
+    for time_ms, node, text in sorted(lines, key=lambda line: line[0]):
+        folder = run.folder / "nodes" / node
+        folder.mkdir(parents=True, exist_ok=True)
+        with (folder / "stderr.log").open("ab") as log, (folder / "stderr.times").open("a") as times:
+            log.write(text.encode() + b"\n")
+            times.write(f"{log.tell()} {ZERO_NS + time_ms * MS}\n")
+    return run
+
+
+def quoted(run):
+    quotes = quotes_of(run)
+    return [quote.text for quote in quotes.in_order()] if quotes else []
+
+
+def printed(render, run, **options):
+    output = StringIO()
+    render(run, Console(file=output, width=80), **options)
+    return output.getvalue()
+
+
+@pytest.mark.parametrize(
+    "noise",
+    [
+        [*ACCESS_LOG, (3500, "n2", '10.0.0.9 [3500] "PUT /other HTTP/1.1" 503 Service Unavailable')],
+        [(at_ms, "n1", f"served request=f{at_ms:x}e0 in {at_ms / 7} ms") for at_ms in range(0, 10_000, 300)],
+        [(300 * at, "n3", f"stored {key * 3} on disk") for at, key in enumerate("abcdefghijklmnopqrstuvwxyz")],
+        [(at_ms, "n3", "checkpoint written") for at_ms in (1300, 3800, 6300, 8800)],
+        [(1900, "n1", "too early"), (4100, "n1", "too late")],
+        [(3500, "n1", text) for text in ("-----", "Traceback (most recent call last):", '  File "a.py", line 1')],
+    ],
+    ids=["access log", "ids", "words as values", "slow timer", "other times", "stack"],
+)
+def test_only_the_unusual_lines_between_the_fault_and_the_violation_are_quoted(store, noise):
+    assert quoted(logged(store, [*noise, CAUSE])) == [CAUSE[2]]
+
+
+def test_a_rare_line_outranks_retries_and_what_each_start_prints(store):
+    words = ("alpha one", "beta two", "gamma three", "delta four", "epsilon five")
+    banners = [(at_ms, "n1", text) for text in words for at_ms in (-500, 3900)]
+    retries = [(at_ms, "n3", text.upper()) for text in words for at_ms in range(3100, 3900, 100)]
+    quotes = quotes_of(logged(store, [*banners, *retries, CAUSE]))
+    assert quotes.ranked[0].text == CAUSE[2]
+    assert "4 of 11 unusual lines" in quotes.heading()
+
+
+@pytest.mark.parametrize(
+    ("check", "expected"),
+    [
+        ({"at_ms": 7600}, ["in second"]),
+        ({"at_ms": 7600, "blamed": [0]}, ["in first", "after first", "in second"]),
+        ({"at_ms": 2100, "blamed": [0], "rank": Rank.DATA}, ["in first", "after first"]),
+        ({"at_ms": None, "rank": Rank.DATA}, ["in first", "after first", "in second", "at last"]),
+        ({"at_ms": None, "rank": Rank.PROGRESS}, ["in second", "at last"]),
+        ({"at_ms": 1500}, ["before all"]),
+    ],
+    ids=["last fault", "blamed fault", "lost write", "final read", "outage", "no fault"],
+)
+def test_quotes_begin_at_the_blamed_fault_or_else_at_the_last_one(store, check, expected):
+    texts = {1000: "before all", 3000: "in first", 6000: "after first", 7500: "in second", 9000: "at last"}
+    assert quoted(logged(store, [(at_ms, "n1", text) for at_ms, text in texts.items()], **check)) == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "quote"),
+    [
+        ("2026-07-01T12:00:00.123Z \x1b[33mWARN\x1b[0m lease ends at 12:00:03", "WARN lease ends at 12:00:03"),
+        ("17:S 01 Jul 2026 12:00:00.123 * MASTER MODE enabled", "17:S * MASTER MODE enabled"),
+        ('{"level":"warn","ts":17.5,"msg":"lost leader","term":2}', "lost leader level=warn term=2"),
+    ],
+)
+def test_a_quote_spends_no_room_on_timestamps_and_colours(store, line, quote):
+    assert quoted(logged(store, [(3000, "n1", line)])) == [quote]
+
+
+def test_every_report_has_the_line_with_its_time_and_escapes_it(store):
+    run = logged(store, [*ACCESS_LOG, (3000, "n2", "taking over <script>\x1b]0;``` [red]")])
+    first_screen, everything = printed(screen.render, run), printed(full.render, run, show_all=True)
+    steps, html = "\n".join(transcript(run)), page.render(run)
+    for text in (first_screen, everything, markdown.render(run)):
+        assert "3.000 s  n2  taking over <script>\\x1b]0;" in text
+        assert "GET" not in text, "neither as a quote, nor as the last line of stderr"
+    assert everything.index("first starts") < everything.rindex("taking over") < everything.index("first ends")
+    assert "3.000000  n2    printed    taking over" in steps
+    assert steps.count("GET") == html.count("GET") == len(ACCESS_LOG)
+    assert "over <script>" not in html
+    assert "\x1b" not in first_screen + everything + steps + html
+
+
+def test_routine_lines_give_way_where_room_is_short(store):
+    rows, left_out = merged_logs(logged(store, [*ACCESS_LOG, CAUSE, (9900, "n3", "rare")]), limit=3)
+    assert [row.kind for row in rows if row.node] == ["routine", "quoted", "line"]
+    assert left_out == len(ACCESS_LOG) - 1
+
+
+@pytest.mark.parametrize("times", [None, b"\xff x\n-1 -1\n", b"0 5\n", b"9" * 5000 + b" 1\n"])
+def test_a_log_without_readable_times_is_left_out(store, times):
+    run = logged(store, [CAUSE])
+    file = run.folder / "nodes" / "n2" / "stderr.times"
+    file.unlink()
+    if times:
+        file.write_bytes(times)
+    assert CAUSE[2] not in page.render(run)
+
+
+def test_a_link_in_place_of_a_log_is_not_followed(store):
+    run = logged(store, [CAUSE])
+    log = run.folder / "nodes" / "n2" / "stderr.log"
+    log.unlink()
+    log.symlink_to(run.folder / "run.json")
+    with pytest.raises(BadInput, match="is a link"):
+        quotes_of(run)
