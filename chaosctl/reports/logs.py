@@ -312,17 +312,23 @@ def _choose_quotes(logs: _Logs, window: _Window) -> Quotes | None:
                 groups[line.node, template].append(line)
     messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)} or groups
 
-    ranked = []
+    by_dullness: defaultdict[int, list[list[LogLine]]] = defaultdict(list)
     nodes_by_template: Counter[_Template] = Counter()
-    for order, ((_, template), lines) in enumerate(messages.items()):
-        is_known = logs.by_template[template][0].time < logs.first_fault_ns  # As what each start prints.
-        dullness = is_known + (len(lines) > MAX_RARE_COUNT) + nodes_by_template[template]
+    for (_, template), lines in messages.items():
+        is_known = logs.by_template[template][0].time < logs.first_fault_ns  # Such as what each start prints.
+        by_dullness[is_known + (len(lines) > MAX_RARE_COUNT) + nodes_by_template[template]].append(lines)
         nodes_by_template[template] += 1
-        # Among equals, take those nearest to the violation. If its time is unknown, take those nearest to the fault.
-        ranked.append((dullness, order if window.violation_ns is None else -order, lines))
-    best = [lines for *_, lines in sorted(ranked)[:MAX_QUOTES]]
-    quotes = [Quote(lines[0], printable(_message_of(lines[0].text), MAX_QUOTE_CHARS), len(lines)) for lines in best]
-    return Quotes(window.period, quotes, len(ranked), is_thinned) if quotes else None
+
+    quotes: list[Quote] = []
+    for _, equals in sorted(by_dullness.items()):
+        # Begin next to the violation, or else next to the fault. Then spread out, so that no burst takes all rows.
+        if window.violation_ns is not None:
+            equals.reverse()
+        while equals and len(quotes) < MAX_QUOTES:
+            lines = max(equals, key=lambda each: min((abs(each[0].time - one.line.time) for one in quotes), default=0))
+            equals.remove(lines)
+            quotes.append(Quote(lines[0], printable(_message_of(lines[0].text), MAX_QUOTE_CHARS), len(lines)))
+    return Quotes(window.period, quotes, len(messages), is_thinned) if quotes else None
 
 
 def _message_of(text: str) -> str:

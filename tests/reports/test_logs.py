@@ -76,6 +76,11 @@ def test_a_rare_line_outranks_retries_and_what_each_start_prints(store):
     assert "4 of 11 unusual lines" in quotes.heading()
 
 
+def test_a_burst_of_lines_does_not_take_all_quotes(store):
+    burst = [(3900, "n1", f"{word} {word}") for word in ("alpha", "beta", "gamma", "delta", "epsilon")]
+    assert CAUSE[2] in quoted(logged(store, [CAUSE, *burst]))
+
+
 @pytest.mark.parametrize(
     ("check", "expected"),
     [
