@@ -113,8 +113,6 @@ def _run_page(run: StoredRun) -> str:
         episodes=episodes,
         headings=step_headings(run.recording),
         time_text=time_text,
-        quotes=quotes_of(run),
-        logs=merged_logs(run, MAX_LOG_LINES),
         summary=summary,
         symbols=UNICODE,
         scale=scale,
@@ -124,6 +122,8 @@ def _run_page(run: StoredRun) -> str:
         has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
         evidence=zip(explanations, drawings, strict=True),
+        quotes=quotes_of(run),
+        logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),
     )
 

@@ -64,7 +64,7 @@
     const link = Object.assign(document.createElement("a"), { href: "#logs", className: "to-logs", ariaLabel: "logs at this time" });
     link.onclick = (event) => (event.preventDefault(), event.stopPropagation(), goTo(time));
     label.addEventListener("click", ({ target }) => (target.closest("summary, button") ? moveCursor : goTo)(time));
-    (label.matches("summary") ? label.lastElementChild : label).append(link); // A summary has fixed columns.
+    label.append(link);
   }
 
   // page.js has handled the click if it was at an operation, which it draws.
