@@ -18,7 +18,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.effects import final_reading
 from chaosctl.analysis.history.event_types.runner import Exited
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, Verdict
@@ -26,6 +26,7 @@ from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, h
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, damage_seen_ns, last_fault_before
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.story import failed_checks
@@ -189,45 +190,40 @@ def _window_of(run: StoredRun) -> _Window | None:
     name, check = next(iter(failed_checks(run).items()), ("", CheckResult(Verdict.FAIL)))  # Or a threshold has failed.
     faults = Phases.of(run.recording).faults
     violation_ns = _violation_ns(run.recording, check)
-    cited_ns = _cited_ns(check) if violation_ns is None else violation_ns
-    fault = _fault_of(check, faults, cited_ns)
-    start_ns = fault.start_ns if fault else 0
-    since = f"{printable(fault.row.name, 40)} ({time_text(start_ns)})" if fault else "the start"
+    blamed = blamed_fault(check, run.recording)
+    fault = blamed or _likely_fault(run.recording, check, violation_ns)
+    start_ns, since = 0, "the start"
+    if fault:
+        action = action_behind(fault, run.recording)  # A crash after an action may only bring out its damage.
+        start_ns, fault_name = (action.time, action.name) if action else (fault.start_ns, fault.row.name)
+        since = f"{printable(fault_name, 40)} ({time_text(start_ns)})"
     if violation_ns is not None and violation_ns >= start_ns:
         period = f"between {since} and the violation ({time_text(violation_ns)})"
         return _Window(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
 
     # A write is often lost only when its fault ends. What follows the next fault belongs to that one.
-    is_blamed = fault is not None and any(evidence.faults for evidence in check.evidence)
-    over_ns = max(fault.end_ns, cited_ns or 0) if fault and is_blamed else END_OF_TIME
-    if later := [other.start_ns for other in faults if other.start_ns > over_ns]:
+    if later := [other.start_ns for other in faults if blamed and other.start_ns > blamed.end_ns]:
         return _Window(name, start_ns, later[0], None, f"between {since} and the next fault")
     return _Window(name, start_ns, END_OF_TIME, None, f"since {since}")
 
 
 def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
-    """Return when the violation was seen. None for a final read or an outage, whose evidence precedes their cause."""
-    if check.contradiction is not None:
-        wrong = (call for call in calls_of(recording) if call.invoked.index == check.contradiction.stuck)
-        return next((call.ended_ns for call in wrong if not call.invoked.final), None)
+    """Return when the violation was seen. None for an outage, the effects of an application, or a final read."""
     if check.counts.get("exits"):
         return next((event.time for event in events_of(recording, Exited) if not event.expected), None)
-    return _cited_ns(check) if check.rank is Rank.PROTOCOL and check.overdue is None else None
+    if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
+        return None
+    return damage_seen_ns(check, recording)
 
 
-def _cited_ns(check: CheckResult) -> int | None:
+def _likely_fault(recording: Recording, check: CheckResult, violation_ns: int | None) -> FaultPeriod | None:
+    """Return the last fault before the violation. If only a final read or a threshold shows that, any may count."""
+    if violation_ns is not None:
+        return last_fault_before(violation_ns, recording)
+    if check.rank is not Rank.PROGRESS:
+        return next(iter(Phases.of(recording).faults), None)
     times_ns = [evidence.time_ns for evidence in check.evidence if evidence.time_ns is not None]
-    return max(times_ns, default=check.overdue.since_ns if check.overdue else None)
-
-
-def _fault_of(check: CheckResult, faults: Sequence[FaultPeriod], cited_ns: int | None) -> FaultPeriod | None:
-    """Return the fault that the check blames, or else the last one before `cited_ns`. Without a time, any may count."""
-    blamed = next((evidence.faults for evidence in check.evidence if evidence.faults), ())
-    if named := [fault for fault in faults if fault.row.occurrence in blamed]:
-        return named[0]
-    if cited_ns is None:
-        return faults[-1 if check.rank is Rank.PROGRESS else 0] if faults else None
-    return next((fault for fault in reversed(faults) if fault.start_ns <= cited_ns), None)
+    return last_fault_before(max(times_ns, default=END_OF_TIME), recording)
 
 
 # Templates, and which of them are routine.

@@ -86,7 +86,7 @@ def test_a_burst_of_lines_does_not_take_all_quotes(store):
     [
         ({"at_ms": 7600}, ["in second"]),
         ({"at_ms": 7600, "blamed": [0]}, ["in first", "after first", "in second"]),
-        ({"at_ms": 2100, "blamed": [0], "rank": Rank.DATA}, ["in first", "after first"]),
+        ({"at_ms": None, "blamed": [0], "rank": Rank.DATA}, ["in first", "after first"]),
         ({"at_ms": None, "rank": Rank.DATA}, ["in first", "after first", "in second", "at last"]),
         ({"at_ms": None, "rank": Rank.PROGRESS}, ["in second", "at last"]),
         ({"at_ms": 1500}, ["before all"]),

@@ -38,8 +38,7 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     if final_reading(recording) is not None:  # The check has judged the effects of an application.
         fault = _fault_of_effects(result, recording) if is_stepwise else None
     else:
-        cited_ns = _cited_answer_ns(result, recording)
-        wrong_ns = _first_missing_read_ns(recording) if cited_ns is None else cited_ns
+        wrong_ns = damage_seen_ns(result, recording)
         fault = None if wrong_ns is None else last_fault_before(wrong_ns, recording)
         if wrong_ns is not None and fault is None and Phases.of(recording).faults:
             return replace(result, why=f"{result.why} The damage appeared before any fault.")
@@ -99,6 +98,12 @@ def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod 
         if flow and len(flow.faults) == 1:
             return flow.faults[0]
     return None
+
+
+def damage_seen_ns(result: CheckResult, recording: Recording) -> int | None:
+    """Return when the damage that a check has found was first seen, or None if only final reads show it."""
+    cited_ns = _cited_answer_ns(result, recording)
+    return _first_missing_read_ns(recording) if cited_ns is None else cited_ns
 
 
 def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:

@@ -77,3 +77,6 @@ def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     assert '"type":"ok"' in contents["history.jsonl"], "the service did not accept the credentials"
     for name in ("stderr.log", "events.jsonl.gz", "experiment.toml", "report.html"):
         assert "${MINE}" in contents[name], name
+    printed = [line for line in run_command("report", "--transcript").splitlines() if " printed " in line]
+    assert float(printed[0].split()[0]) < 0 < float(printed[-1].split()[0]), "it printed before and after time 0"
+    assert "X-Mine: ${MINE}" in "".join(printed)
