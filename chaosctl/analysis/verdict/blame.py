@@ -109,8 +109,8 @@ def damage_seen_ns(result: CheckResult, recording: Recording) -> int | None:
 def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
     """Return when a client got the wrong answer that the check cites. Final reads, after all faults, do not tell."""
     if result.contradiction is not None:
-        (wrong,) = (call for call in calls_of(recording) if call.invoked.index == result.contradiction.stuck)
-        return None if wrong.invoked.final else wrong.ended_ns
+        wrong = (call for call in calls_of(recording) if call.invoked.index == result.contradiction.stuck)
+        return next((call.ended_ns for call in wrong if not call.invoked.final), None)
     times_ns = [evidence.time_ns for evidence in result.evidence if evidence.time_ns is not None]
     if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
         return max(times_ns)
