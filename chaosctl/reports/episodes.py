@@ -22,11 +22,11 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.reports.evidence import MAX_FINDINGS
 from chaosctl.reports.facts import facts_of, roles_at
 from chaosctl.reports.fault_text import fault_clause
 from chaosctl.reports.formatting import join_nonempty, time_text
+from chaosctl.reports.harm import fault_to_blame
 from chaosctl.reports.steps import (
     StepRow,
     calls_between,
@@ -176,11 +176,11 @@ def episodes_of(run: StoredRun) -> Episodes | None:
 
 
 def _blamed(run: StoredRun) -> set[int]:
-    """Return the occurrences of the faults that the first failed check blames."""
+    """Return the occurrences of the faults behind the worst harm."""
     check = next(iter(failed_checks(run).values()), None)
     if check is None:
         return set()
-    if fault := blamed_fault(check, run.recording):
+    if fault := fault_to_blame(run, check):
         return {fault.row.occurrence}
     # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
     stuck = [step for step in recorded_steps(run.recording) if check.overdue and not step.end.has_recovered]

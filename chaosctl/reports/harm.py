@@ -2,7 +2,7 @@
 
 A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst harm:
 
-    At least 19 acknowledged writes are lost. n1 acknowledged the first of them during isolate-n1.
+    At least 19 acknowledged writes are lost. n1 acknowledged the first during isolate-n1.
 
 And a run can pass every check although the system is worse off than before:
 
@@ -11,24 +11,28 @@ And a run can pass every check although the system is worse off than before:
 
 from collections.abc import Iterator, Sequence
 from statistics import median
+from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import AFTER, BEFORE, Phases
+from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import kept_somewhere
+from chaosctl.analysis.history.visibility.accesses import first_seen_lost, kept_somewhere
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.analysis.verdict.blame import blamed_fault, describe_blamed, last_fault_before
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.formatting import format_rounded, join_nonempty, time_text
+from chaosctl.reports.formatting import format_rounded, join_nonempty
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 
 LASTING_RISE = 3
 """Latency has stayed high if its median is this many times that before the faults."""
+
+DISTURBED_RISE = 20
+"""The same on a busy machine, whose load comes and goes."""
 
 MIN_RISE_NS = 10 * NS_PER_MS
 """A smaller rise may be the noise of the machine."""
@@ -38,6 +42,36 @@ MIN_ANSWERS = 10
 
 LAST_SHARE = 0.2
 """The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
+
+
+class Loss(NamedTuple):
+    """The first write that reads showed to be lost."""
+
+    write: Call
+    seen_ns: int
+    """When no node that ends without the write had it any more."""
+    fault: FaultPeriod | None
+    """The last one that began before that."""
+
+
+def first_loss(run: StoredRun) -> Loss | None:
+    """Return the loss that the report of a failed run is about, unless only the final reads show its losses."""
+    recording = run.recording
+    checks = run.verdict.checks.values() if run.verdict else ()
+    if not any(check.result == "fail" for check in checks):
+        return None
+    reads = first_seen_lost(visibility_of(recording))
+    seen = [(read.call.ended_ns, write.call) for write, read in reads.items() if not read.call.invoked.final]
+    if not seen:
+        return None
+    seen_ns, write = min(seen, key=lambda each: (each[0], each[1].ended_ns))
+    return Loss(write, seen_ns, last_fault_before(seen_ns, recording))
+
+
+def fault_to_blame(run: StoredRun, check: CheckResult) -> FaultPeriod | None:
+    """Return the fault behind the worst harm: that of the first lost write, or else the one that this check blames."""
+    loss = first_loss(run)
+    return loss.fault if loss else blamed_fault(check, run.recording)
 
 
 def doubled_count(run: StoredRun) -> int:
@@ -54,7 +88,7 @@ def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
     count = int(lost.value)
     at_least = "At least " if lost.is_lower_bound else ""
     writes = f"{at_least}{count} acknowledged {plural(count, 'write')} {'is' if count == 1 else 'are'} lost"
-    return join_nonempty(" ", f"{writes}{_where_lost(run.recording)}.", _first_loss(run.recording))
+    return join_nonempty(" ", f"{writes}{_where_lost(run.recording)}.", _when_lost(run))
 
 
 def _where_lost(recording: Recording) -> str:
@@ -67,18 +101,19 @@ def _where_lost(recording: Recording) -> str:
     return f" on {name_nodes(sorted(nodes))}" if nodes else ""
 
 
-def _first_loss(recording: Recording) -> str:
-    visibility = visibility_of(recording)
-    acknowledged = [write.call for write in visibility.lost if write.call.outcome == "ok"]
-    if visibility.is_guess or not acknowledged:
+def _when_lost(run: StoredRun) -> str:
+    loss = first_loss(run)
+    if loss is None or not Phases.of(run.recording).faults:
         return ""
-    call = min(acknowledged, key=lambda call: call.ended_ns)
-    fault = last_fault_before(call.ended_ns, recording)
-    when = f"during {fault.row.name}" if fault and call.ended_ns < fault.end_ns else f"at {time_text(call.ended_ns)}"
-    return f"{call.node} acknowledged {'it' if len(visibility.lost) == 1 else 'the first of them'} {when}."
+    one = "it" if len(visibility_of(run.recording).lost) == 1 else "the first"
+    if loss.fault is None:
+        return f"Reads missed {one} before any fault."
+    if loss.write.outcome == "ok" and loss.fault.start_ns <= loss.write.ended_ns < loss.fault.end_ns:
+        return f"{loss.write.node} acknowledged {one} during {loss.fault.row.name}."
+    return f"Reads missed {one} after {describe_blamed(loss.fault, run.recording)}."
 
 
-def lasting_slowness(recording: Recording) -> Iterator[str]:
+def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:
     """Yield a sentence if the answers of the system, or else those of one node, stayed slow after a fault."""
     if "stages" in recording.info.load_keys:  # The load itself has changed.
         return
@@ -92,7 +127,7 @@ def lasting_slowness(recording: Recording) -> Iterator[str]:
         if min(len(before), len(after)) < MIN_ANSWERS:
             continue
         usual_ns = _median_ns(before)
-        slow_ns = max(LASTING_RISE * usual_ns, usual_ns + MIN_RISE_NS)
+        slow_ns = max((DISTURBED_RISE if is_disturbed else LASTING_RISE) * usual_ns, usual_ns + MIN_RISE_NS)
         last = after[-max(MIN_ANSWERS, int(LAST_SHARE * len(after))) :]
         if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
             end, usual = (format_rounded(each / NS_PER_MS, "ms") for each in (_median_ns(last), usual_ns))

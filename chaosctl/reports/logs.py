@@ -26,9 +26,10 @@ from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, h
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, damage_seen_ns, last_fault_before
+from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, last_fault_before
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.formatting import time_text
+from chaosctl.reports.harm import fault_to_blame, first_loss
 from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.text import printable
@@ -189,8 +190,9 @@ def _window_of(run: StoredRun) -> _Window | None:
         return None
     name, check = next(iter(failed_checks(run).items()), ("", CheckResult(Verdict.FAIL)))  # Or a threshold has failed.
     faults = Phases.of(run.recording).faults
-    violation_ns = _violation_ns(run.recording, check)
-    blamed = blamed_fault(check, run.recording)
+    loss = first_loss(run)
+    violation_ns = loss.seen_ns if loss else _violation_ns(run.recording, check)
+    blamed = fault_to_blame(run, check)
     fault = blamed or _likely_fault(run.recording, check, violation_ns)
     start_ns, since = 0, "the start"
     if fault:

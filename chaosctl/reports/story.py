@@ -37,7 +37,7 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     span_text,
 )
-from chaosctl.reports.harm import lasting_slowness, loss_sentence
+from chaosctl.reports.harm import fault_to_blame, lasting_slowness, loss_sentence
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.refusals import undeclared_status_hints
 from chaosctl.reports.steps import StepRow, step_headings, step_rows, untested_notes
@@ -123,7 +123,7 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
 
 def _blamed_step(run: StoredRun) -> str:
     check = next(iter(failed_checks(run).values()), None)
-    fault = blamed_fault(check, run.recording) if check else None
+    fault = fault_to_blame(run, check) if check else None
     step_ends = (end for end in events_of(run.recording, StepEnded) if fault and end.time >= fault.start_ns)
     return next((printable(end.fault) for end in step_ends), "")
 
@@ -172,7 +172,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case _:
             yield _pass_summary(verdict)
             yield from _allowed_overlap(run, verdict)
-            yield from map(printable, lasting_slowness(run.recording))
+            yield from map(printable, lasting_slowness(run.recording, is_disturbed=bool(verdict.disturbance)))
             for step in events_of(run.recording, StepRepeated):
                 yield printable(
                     f"But no node took over in {step.fault}. A standby may still have been catching up, so chaosctl"
@@ -231,9 +231,11 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     """Explain the first failed check or threshold, and name the others."""
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
-        if loss := loss_sentence(run, verdict.checks[failed[0]]):
+        check = verdict.checks[failed[0]]
+        if loss := loss_sentence(run, check):
             yield printable(loss)
-        yield printable(f"{failed[0]}: {verdict.checks[failed[0]].why}")
+        blames_alike = run.recording.info.pattern or fault_to_blame(run, check) == blamed_fault(check, run.recording)
+        yield printable(f"{'Apart from that, ' if loss and not blames_alike else ''}{failed[0]}: {check.why}")
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
         yield from (printable(evidence.text) for evidence in unmet[0].evidence)

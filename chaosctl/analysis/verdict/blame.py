@@ -47,12 +47,12 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     first, *others = result.evidence
     return replace(
         result,
-        why=f"{result.why} The damage appeared after {_describe(fault, recording)}.",
+        why=f"{result.why} The damage appeared after {describe_blamed(fault, recording)}.",
         evidence=[replace(first, faults=(fault.row.occurrence,)), *others],
     )
 
 
-def _describe(fault: FaultPeriod, recording: Recording) -> str:
+def describe_blamed(fault: FaultPeriod, recording: Recording) -> str:
     """Return the name of a fault, or the action of its step. A crash after an action may only bring out its damage."""
     row = action_behind(fault, recording)
     if row is None or not isinstance(row.fault, Operator):

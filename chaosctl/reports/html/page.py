@@ -131,7 +131,7 @@ def _run_page(run: StoredRun) -> str:
 def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
     """Return the tiles of the first screen. They include each missed threshold, and both values of the index."""
     shown = list(story.metrics)
-    if not any(metric.name == "availability" for metric in shown):
+    if run.recording.info.has_clients and not any(metric.name == "availability" for metric in shown):
         shown.insert(0, Highlight("availability", "not measured"))
     main = metric_highlight(run, summary.main_metric(run), None)
     if main and not any((metric.name, metric.scope) == (main.name, main.scope) for metric in shown):
