@@ -49,7 +49,7 @@ class Loss(NamedTuple):
 
     write: Call
     seen_ns: int
-    """When no node that ends without the write had it any more."""
+    """When a read first missed it for good."""
     fault: FaultPeriod | None
     """The last one that began before that."""
 

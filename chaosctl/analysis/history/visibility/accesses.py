@@ -214,21 +214,19 @@ def kept_somewhere(visibility: Visibility) -> set[Write]:
 def first_seen_lost(visibility: Visibility) -> dict[Write, Read]:
     """Return for each lost write the read that first showed the loss, if the run shows when that happened.
 
-    A node that misses a write may only be behind. So it is the read from which on the last of the nodes that end
-    without the write has missed it. A final read counts only if no node has missed the write earlier.
+    A node that misses a write may only be behind. So it is the first read that missed the write after the last one that
+    returned it. If some nodes keep the write, only the reads of the others count.
     """
-    reads_by_node: defaultdict[str, list[Read]] = defaultdict(list)
-    for read in visibility.reads if visibility.lost and not visibility.is_guess else ():
-        reads_by_node[read.call.node].append(read)
-    first_misses: defaultdict[Write, list[Read]] = defaultdict(list)
-    for reads in reads_by_node.values():
-        for write, (first_miss, *_) in vanished_writes(reads).items():
-            if write in visibility.lost:
-                first_misses[write].append(first_miss)
-    return {
-        write: max(reads, key=lambda read: (not read.call.invoked.final, read.call.ended_ns))
-        for write, reads in first_misses.items()
-    }
+    if visibility.is_guess or not visibility.lost:
+        return {}
+    kept = kept_somewhere(visibility)
+    first_misses = {write: reads[0] for write, reads in vanished_writes(visibility.reads).items() if write not in kept}
+    for node in {read.call.node for read in visibility.reads} if kept else ():
+        for write, reads in vanished_writes([read for read in visibility.reads if read.call.node == node]).items():
+            if write in kept and reads[-1].call.invoked.final:
+                first_miss = first_misses.get(write, reads[0])
+                first_misses[write] = min(first_miss, reads[0], key=lambda read: read.invocation_index)
+    return {write: read for write, read in first_misses.items() if write in visibility.lost}
 
 
 def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], reads: list[Read]) -> set[Write]:
