@@ -15,10 +15,10 @@ from random import Random
 from typing import Any
 
 from chaosctl.node import causes
-from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S
+from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S, LOCK_TIMEOUT_OPTION
 from chaosctl.node.event import Event, fields_of
 from chaosctl.node.incarnation import Incarnation
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.points import Point
 from chaosctl.node.role import MessageBroker, MessageT, Store
 from chaosctl.node.scheduler import TimeoutScope, WaitQueue
@@ -40,7 +40,7 @@ class RoleCalls:
         # The same store under two types: the role sees only `Store`, and this class also needs `open` and `held`.
         self._backend_store = node.backends.store(node, role)
         self.store: Store = self._backend_store
-        lock_timeout = getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
+        lock_timeout = getattr(node.options, LOCK_TIMEOUT_OPTION, DEFAULT_LOCK_TIMEOUT_S)
         self.database = node.backends.database(node, role, lock_timeout)
         self.broker: MessageBroker = node.backends.broker(node, role) or DirectBroker(self.send)
 
@@ -78,16 +78,16 @@ class RoleCalls:
         if node.points.count(point.post):
             await node.points.act(point.post)
 
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))
         await self._node.points.reach(point.pre)
-        message = await self._exchange(dest, body, timeout, answer)
+        message = await self._exchange(dest, body, timer, answer)
         await self._node.points.reach(point.post)
 
         if isinstance(message, answer):
             return message
         if isinstance(message, Error):
-            raise RpcError(message.code, message.text, message.leader)
+            raise RpcError(message.code, message.text, message.leader, timer=message.timer)
         text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(answer)}"
         # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
         raise RpcError(ErrorCode.CRASH, text)
@@ -116,15 +116,15 @@ class RoleCalls:
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         self._node.spawn(task)
 
-    async def _exchange(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> Message:
-        """Send a request and return whatever answers it. Raises RpcError after `timeout` seconds."""
+    async def _exchange(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> Message:
+        """Send a request and return whatever answers it. Raises RpcError when the timer expires."""
         node = self._node
         msg_id = node.encoder.next_id()
-        with self.timeout(timeout):
+        with self.timeout(timer.seconds):
             node.transmit(node.encoder.encode_request(dest, body, msg_id))
             return await node.rpcs.wait(msg_id, answer)
         causes.follow_timer(next(node.timer_numbers))
-        raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timeout:g} s")
+        raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timer.seconds:g} s", timer=timer)
 
 
 class AnsweredEarly(Event):

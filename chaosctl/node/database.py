@@ -22,7 +22,7 @@ from typing import Any, Protocol, Self
 import msgspec
 
 from chaosctl.node.clock import NodeClock
-from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.node.messages import ErrorCode, RpcError, Timer
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.role import LockTimeout, WriteCallback
 from chaosctl.node.scheduler import Scheduler, WaitQueue
@@ -30,8 +30,10 @@ from chaosctl.node.store import DATABASE_PREFIX, NodeStore
 from chaosctl.node.tables import Changes, Cursor, Tables
 from chaosctl.node.wire import encode, value_decoder
 
+LOCK_TIMEOUT_OPTION = "lock_timeout"
+
 DEFAULT_LOCK_TIMEOUT_S = 1.0
-"""Used if the pattern has no `lock_timeout` option."""
+"""Used if the pattern has no such option."""
 
 Writes = dict[str, bytes | None]
 """Encoded values by key. None deletes the row."""
@@ -350,7 +352,8 @@ class RowLocks:
         with self._clock.timeout(self._timeout):
             await waiters.park()
             return  # `release` has passed the lock directly to this task.
-        raise LockTimeout(f"the row {key} stayed locked for {self._timeout:g} s")
+        timer = Timer(LOCK_TIMEOUT_OPTION, self._timeout)
+        raise LockTimeout(f"the row {key} stayed locked for {self._timeout:g} s", timer)
 
     def reacquire(self, keys: Iterable[str]) -> None:
         """Lock the rows of a prepared transaction again after a restart.

@@ -146,9 +146,10 @@ class Dispatcher:
         try:
             await handler(message)
         except RpcError as failure:
-            await self._refuse(message, Error(code=failure.code, text=failure.text, leader=failure.leader))
+            error = Error(code=failure.code, text=failure.text, leader=failure.leader, timer=failure.timer)
+            await self._refuse(message, error)
         except LockTimeout as timeout:
-            await self._refuse(message, Error(code=ErrorCode.TXN_CONFLICT, text=str(timeout)))
+            await self._refuse(message, Error(code=ErrorCode.TXN_CONFLICT, text=str(timeout), timer=timeout.timer))
 
     async def _refuse(self, request: Message, error: Error) -> None:
         # Disk first. Otherwise a late duplicate could succeed after a restart, although its client was refused.

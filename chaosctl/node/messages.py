@@ -61,12 +61,25 @@ class InitOk(Message):
     """The node is ready."""
 
 
+class Timer(msgspec.Struct, frozen=True):
+    """How long a node waits before it gives up, with the option that sets this time. `Role.timer` makes one.
+
+    An error carries the timer that caused it from node to node, so that a report can tell the user what to change.
+    """
+
+    option: str
+    """Empty if the pattern has only given a number."""
+    seconds: float
+    """It may differ from the value of the option, for example if a node waits twice as long."""
+
+
 class Error(Message):
-    """A request was refused or failed; `leader` is a hint where to ask instead."""
+    """A request was refused or failed. `leader` is a hint where to ask instead, and `timer` what has expired."""
 
     code: int
     text: str = ""
     leader: str | None = None
+    timer: Timer | None = None
 
 
 # Control messages, by which the runner injects faults and ends them.
@@ -187,11 +200,13 @@ def error_name(code: int) -> str:
 class RpcError(Exception):
     """A request failed or timed out.
 
-    `Role.rpc` raises it in the caller. A handler can raise it to send an error reply.
+    `Role.rpc` raises it in the caller. A handler can raise it to send an error reply. `timer` is the one whose
+    expiry caused the error, on whichever node. A handler that replaces the error with its own should pass that on.
     """
 
-    def __init__(self, code: int, text: str = "", leader: str | None = None) -> None:
+    def __init__(self, code: int, text: str = "", leader: str | None = None, *, timer: Timer | None = None) -> None:
         super().__init__(f"{code}: {text}")
         self.code = code
         self.text = text
         self.leader = leader
+        self.timer = timer

@@ -25,7 +25,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, TypeVarTuple
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Message
+from chaosctl.node.messages import Message, Timer
 from chaosctl.node.scheduler import Lock, Signal, TimeoutScope, WaitQueue
 from chaosctl.node.tables import Changes, Cursor
 
@@ -101,12 +101,20 @@ class Role(Generic[OptionsT_co]):
         """Send `body` to the sender of `request`, with `in_reply_to` set."""
         return self._calls.reply(request, body)
 
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, timeout: float | Timer, answer: type[MessageT]) -> MessageT:
         """Send a request and return its reply, of type `answer`.
 
-        Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds.
+        Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. Pass a `timer`
+        if a client may get that error.
         """
-        return await self._calls.rpc(dest, body, timeout, answer)
+        return await self._calls.rpc(dest, body, timeout if isinstance(timeout, Timer) else Timer("", timeout), answer)
+
+    def timer(self, option: str, times: float = 1) -> Timer:
+        """Return the time of an option, or a multiple, with its name: the timeout of an `rpc`, or an error's `timer`.
+
+        Reports then say which option made operations fail.
+        """
+        return Timer(option, times * getattr(self.options, option))
 
     def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
         """Wait, by this node's own clock."""
@@ -250,7 +258,14 @@ class MessageBroker(Protocol):
 
 
 class LockTimeout(Exception):
-    """A row stayed locked by another transaction for longer than the lock timeout."""
+    """A row stayed locked by another transaction for longer than the lock timeout, which is the `timer`.
+
+    A database server may also end the wait earlier, because it has found a deadlock. There is no timer then.
+    """
+
+    def __init__(self, text: str, timer: Timer | None = None) -> None:
+        super().__init__(text)
+        self.timer = timer
 
 
 class Calls(Protocol):
@@ -268,7 +283,7 @@ class Calls(Protocol):
     def random(self) -> Random: ...
     async def send(self, dest: str, body: Message) -> None: ...
     async def reply(self, request: Message, body: Message) -> None: ...
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT: ...
+    async def rpc(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> MessageT: ...
     async def sleep(self, seconds: float) -> None: ...
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]: ...
     def wait_queue(self) -> WaitQueue: ...

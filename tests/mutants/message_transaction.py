@@ -55,7 +55,7 @@ MESSAGE_TRANSACTION = (
                 "ResourceManager.try_to_commit",
                 old=(
                     "await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), "
-                    "self.options.half_timeout, HalfOk)"
+                    'self.timer("half_timeout"), HalfOk)'
                 ),
                 new="await self.send(broker, Half(gid=forward.gid, payloads=payloads))",
             ),

@@ -14,7 +14,7 @@ PRIMARY_BACKUP = (
         edits=(
             Edit(
                 "Server.wait_for_backup",
-                old='raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")',
+                old='raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm", timer=error.timer)',
                 new="return",
             ),
         ),

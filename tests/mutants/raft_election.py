@@ -214,10 +214,7 @@ RAFT_ELECTION = (
         edits=(
             Edit(
                 "Voter.on_who_leads",
-                old=(
-                    "answer = await self.rpc(self.leader, WhoLeads(forwarded=True), "
-                    "self.options.request_timeout, WhoLeadsOk)"
-                ),
+                old='answer = await self.rpc(self.leader, question, self.timer("request_timeout"), WhoLeadsOk)',
                 new="answer = WhoLeadsOk(leader=self.leader, term=self.current_term)",
             ),
         ),

@@ -41,6 +41,6 @@ def test_mutant_whose_line_is_gone_is_an_error(edit):
 
 
 def test_ambiguous_line_is_an_error():
-    edit = Edit("Voter.on_who_leads", old="await self.refuse(request)", new="pass")
+    edit = Edit("Voter.on_who_leads", old="else:", new="pass")
     with pytest.raises(StaleEdit, match="2 times"):
         build_mutant(Mutant("raft-election", "silent", (edit,)))

@@ -26,11 +26,11 @@ TXN_STORE = (
         edits=(
             Edit(
                 "TxnStore.on_txn",
-                old="response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)",
+                old='response = await self.rpc(self.nodes[0], request, self.timer("request_timeout"), TxnOk)',
                 new="""
                 from chaosctl.node.messages import ErrorCode, RpcError
                 try:
-                    response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)
+                    response = await self.rpc(self.nodes[0], request, self.timer("request_timeout"), TxnOk)
                 except RpcError as error:
                     raise RpcError(ErrorCode.TXN_CONFLICT, error.text) from None
                 """,

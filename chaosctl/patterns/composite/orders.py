@@ -391,7 +391,8 @@ class Storefront(Role["OrdersOptions"]):
         """Answer from soft state. Refuse if all of it is too old."""
         fresh = self.fresh_levels()
         if not fresh:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody has said lately what there is")
+            text = "nobody has said lately what there is"
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, text, timer=self.timer("expiry"))
         await self.reply(browse, BrowseOk(left={stock: left[browse.item] for stock, left in fresh.items()}))
 
     async def on_place(self, place: Place) -> None:

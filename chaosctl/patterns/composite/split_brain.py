@@ -314,7 +314,7 @@ class Account(Role["SplitBrainOptions"]):
 
         Raises RpcError if no node may work, or if a request that was `forwarded` has reached the wrong node.
         """
-        followed = await self.rpc(self.node_id, WhoIsFollowed(), self.options.request_timeout, WhoLeadsOk)
+        followed = await self.rpc(self.node_id, WhoIsFollowed(), self.timer("request_timeout"), WhoLeadsOk)
         if followed.leader == self.node_id:
             await self.take_over(followed.term)
         elif forwarded:
@@ -324,12 +324,12 @@ class Account(Role["SplitBrainOptions"]):
     async def confirm_leadership(self) -> None:
         """Wait until a new round of heartbeats shows that this node still leads. Raises RpcError if it does not."""
         question = WhoLeads(forwarded=True)  # So that the member does not pass it on to another leader.
-        confirmed = await self.rpc(self.node_id, question, self.options.request_timeout, WhoLeadsOk)
+        confirmed = await self.rpc(self.node_id, question, self.timer("request_timeout"), WhoLeadsOk)
         await self.take_over(confirmed.term)  # This node may lead a newer term by now.
 
     async def forward(self, leader: str, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
-        return await self.rpc(leader, request, self.options.request_timeout, answer)
+        return await self.rpc(leader, request, self.timer("request_timeout"), answer)
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
@@ -365,8 +365,10 @@ class Account(Role["SplitBrainOptions"]):
         is_superseded = self.takeover_term != term  # A newer term began meanwhile, and `reports` belongs to that one.
         if not is_superseded:
             self.takeover_term = 0
-        if is_superseded or self.promised != term or not self.is_quorum(set(self.reports)):
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
+        if is_superseded or self.promised != term:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "a newer term has begun")
+        if not self.is_quorum(set(self.reports)):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer", timer=self.timer("gather"))
 
         newest = max(self.reports.values(), key=self.recency)
         self.ledger.replace(term, newest.entries)

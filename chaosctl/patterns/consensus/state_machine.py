@@ -312,7 +312,8 @@ class LogStore(Role[LogStoreOptions]):
                 await self.send(self.leader, question)
             await self.sleep(self.options.retry)
         if request := self.waiting.pop(request_id, None):
-            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="not applied in time"))
+            timer = self.timer("request_timeout")
+            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="not applied in time", timer=timer))
 
     async def on_leader_is(self, message: LeaderIs) -> None:
         """Remember who leads, and ask for commands that this store has missed."""

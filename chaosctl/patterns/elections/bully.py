@@ -20,7 +20,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 
 from typing import ClassVar, Literal
 
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Mode, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
@@ -273,17 +273,17 @@ class Member(Role["BullyOptions"]):
     async def forward(self, request: WhoLeads, coordinator: str) -> None:
         """Give a client the coordinator's answer, or refuse it if there is none."""
         try:
-            answer = await self.rpc(coordinator, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
-        except RpcError:
-            await self.refuse(request)
+            answer = await self.rpc(coordinator, WhoLeads(forwarded=True), self.timer("request_timeout"), WhoLeadsOk)
+        except RpcError as error:
+            await self.refuse(request, error.timer)
         else:
             await self.reply(request, answer)
 
-    async def refuse(self, request: Message) -> None:
+    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
         """Refuse a client, and name the coordinator if one is known."""
         hint = self.coordinator if self.coordinator != self.node_id else None
         text = "no leader that a majority answers"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint))
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint, timer=timer))
 
 
 # The pattern: options, checks, and what else a run needs to know.

@@ -99,21 +99,23 @@ class Executor(Role[ExecutorOptions]):
 
     async def on_work(self, work: Work) -> None:
         """Ask the elector on this node. If it leads, do the work at the resource."""
+        # With `forwarded`, an elector that does not lead refuses, and does not pass the question on to the leader.
+        question = WhoLeads(forwarded=True)
         try:
-            # With `forwarded`, an elector that does not lead refuses, and does not pass the question on to the leader.
-            confirmed = await self.rpc(self.node_id, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
+            confirmed = await self.rpc(self.node_id, question, self.timer("request_timeout"), WhoLeadsOk)
         except RpcError as refusal:
-            await self.forward(work, refusal.leader)
+            await self.forward(work, refusal)
             return
         write = on_behalf_of(Write(token=confirmed.term), work)
-        written = await self.rpc(self.placement["resource"][0], write, self.options.request_timeout, Written)
+        written = await self.rpc(self.placement["resource"][0], write, self.timer("request_timeout"), Written)
         await self.reply(work, WorkOk(holder=self.node_id, token=confirmed.term, position=written.position))
 
-    async def forward(self, work: Work, leader: str | None) -> None:
+    async def forward(self, work: Work, refusal: RpcError) -> None:
         """Pass the work on to the leader's executor, once. If it fails or does not answer, so does the request."""
+        leader = refusal.leader
         if leader is None or leader == self.node_id or work.forwarded:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader=leader)
-        answer = await self.rpc(leader, on_behalf_of(Work(forwarded=True), work), self.options.request_timeout, WorkOk)
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader, timer=refusal.timer)
+        answer = await self.rpc(leader, on_behalf_of(Work(forwarded=True), work), self.timer("request_timeout"), WorkOk)
         await self.reply(work, WorkOk(holder=answer.holder, token=answer.token, position=answer.position))
 
 

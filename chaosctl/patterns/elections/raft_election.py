@@ -22,7 +22,7 @@ from typing import Literal
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     AlwaysAnswering,
@@ -411,19 +411,21 @@ class Voter(Role["VoterOptions"]):
         if self.state == LEADER:
             await self.leadership.answer_when_confirmed(request)
         elif self.leader and not request.forwarded:
+            question = WhoLeads(forwarded=True)
             try:
-                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
-            except RpcError:
-                await self.refuse(request)
+                answer = await self.rpc(self.leader, question, self.timer("request_timeout"), WhoLeadsOk)
+            except RpcError as error:
+                await self.refuse(request, error.timer)
             else:
                 await self.reply(request, answer)
         else:
             await self.refuse(request)
 
-    async def refuse(self, request: Message) -> None:
+    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
         """Refuse a client, and name the leader if one is known."""
         text = "no leader that a majority confirms"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=self.leader))
+        error = Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=self.leader, timer=timer)
+        await self.reply(request, error)
 
     async def broadcast(self, body: Message) -> None:
         """Send a message to all other voters."""

@@ -19,7 +19,7 @@ A *round* is one election, a *term* is the time of one leader, and a *circuit* i
 ring. A member *leads* once its token is back, and *serves* clients once a majority has passed on an announcement.
 """
 
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
@@ -296,17 +296,17 @@ class RingMember(Role["RingOptions"]):
     async def forward(self, request: WhoLeads, leader: str) -> None:
         """Give a client the leader's answer, or refuse it if there is none."""
         try:
-            answer = await self.rpc(leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
-        except RpcError:
-            await self.refuse(request)
+            answer = await self.rpc(leader, WhoLeads(forwarded=True), self.timer("request_timeout"), WhoLeadsOk)
+        except RpcError as error:
+            await self.refuse(request, error.timer)
         else:
             await self.reply(request, answer)
 
-    async def refuse(self, request: Message) -> None:
+    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
         """Refuse a client, and name the leader if one is known."""
         hint = self.leader if self.leader != self.node_id else None
         text = "no leader that a majority obeys"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint))
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint, timer=timer))
 
 
 def rank(name: str) -> tuple[int, str]:

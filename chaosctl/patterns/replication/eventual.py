@@ -398,7 +398,8 @@ class Replica(Role["EventualOptions"]):
             # A failed read has changed nothing. A failed update may have reached some replicas, and TIMEOUT tells the
             # client that the outcome is unknown.
             code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.update is None else ErrorCode.TIMEOUT
-            await self.reply(round_.request, Error(code=code, text="no quorum of copies"))
+            timer = self.timer("request_timeout")
+            await self.reply(round_.request, Error(code=code, text="no quorum of copies", timer=timer))
 
     async def end_round(self, number: int) -> None:
         """End a request. After a read, update the replicas that were behind (read repair)."""

@@ -215,7 +215,7 @@ class Server(Role["PrimaryBackupOptions"]):
 
         The primary may itself wait `request_timeout` for its backup, so this node waits twice as long.
         """
-        return await self.rpc(self.newest_view.primary, request, 2 * self.options.request_timeout, answer)
+        return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout", times=2), answer)
 
     # Reads and writes wait alike. There are two methods so that a broken variant can skip only one.
 
@@ -229,19 +229,19 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def wait_for_backup(self, view: View, entries: Entries) -> None:
         """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
-        if self.options.mode == "synchronous" and view.backup and not await self.replicate(view, entries):
-            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")
+        if self.options.mode == "synchronous" and view.backup and (error := await self.replicate(view, entries)):
+            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm", timer=error.timer)
 
     # The two copies.
 
-    async def replicate(self, view: View, entries: Entries) -> bool:
-        """Send entries to the backup. Return whether it is in this view, and has them on disk."""
+    async def replicate(self, view: View, entries: Entries) -> RpcError | None:
+        """Send entries to the backup. Return None if it is in this view and has them on disk, or else the error."""
         request = Replicate(view=view, entries=entries)
         try:
-            await self.rpc(view.backup, request, self.options.request_timeout, ReplicateOk)
-        except RpcError:
-            return False
-        return True
+            await self.rpc(view.backup, request, self.timer("request_timeout"), ReplicateOk)
+        except RpcError as error:
+            return error
+        return None
 
     async def on_replicate(self, request: Replicate) -> None:
         """Save newer entries before the answer. Refuse the primary of another view."""
@@ -283,7 +283,7 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def confirm_view(self, view: View) -> None:
         """Lead if the backup is in this view, or if the view has no backup."""
-        agreed = not view.backup or await self.replicate(view, {})
+        agreed = not view.backup or await self.replicate(view, {}) is None
         if view != self.view or not self.is_primary():
             return  # Another view began meanwhile.
         if agreed:
@@ -402,7 +402,7 @@ class Server(Role["PrimaryBackupOptions"]):
                 continue
             batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
             self.uncopied = dict(batch)
-            if batch and await self.replicate(view, batch) and view == self.view:
+            if batch and await self.replicate(view, batch) is None and view == self.view:
                 self.copied_up_to = highest_sequence(batch)
 
 

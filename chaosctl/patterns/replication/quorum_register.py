@@ -178,7 +178,7 @@ class Replica(Role["RegisterOptions"]):
             # has begun, some replicas may have the value, and TIMEOUT says that the outcome is unknown.
             had_no_effect = round_.update is None
             code = ErrorCode.TEMPORARILY_UNAVAILABLE if had_no_effect else ErrorCode.TIMEOUT
-            await self.reply(round_.request, Error(code=code, text="no quorum"))
+            await self.reply(round_.request, Error(code=code, text="no quorum", timer=self.timer("request_timeout")))
 
     async def send_phase(self, node: str, round_: Round) -> None:
         """Send the message of the present phase to a replica, unless it has answered."""

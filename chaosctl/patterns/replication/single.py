@@ -78,7 +78,7 @@ class Server(Role[SingleOptions]):
 
     async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
         """Ask the node that has the data. If it refuses or does not answer, so does this node."""
-        return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
+        return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), answer)
 
 
 # Broken variants: each overrides one step.

@@ -25,7 +25,7 @@ from typing import Any, ClassVar, NamedTuple
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import ErrorCode, Message, RpcError
+from chaosctl.node.messages import ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     AlwaysAnswering,
@@ -171,6 +171,7 @@ class Failure(NamedTuple):
 
     text: str
     cause: str
+    timer: Timer | None
 
 
 class ResourceManager(Role["MessageTransactionOptions"]):
@@ -212,7 +213,7 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         if producer == self.node_id:
             await self.produce(forward)
         else:
-            await self.rpc(producer, forward, self.options.forward_timeout, TransferOk)
+            await self.rpc(producer, forward, self.timer("retry", times=3), TransferOk)
         await self.reply(request, accounts.success_reply(request))
 
     async def on_forward_transfer(self, forward: Forward) -> None:
@@ -236,12 +237,13 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         try:
             outcome = await self.outcome_or_rollback(forward.gid, cause)
         except LockTimeout as timeout:
-            raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout  # The outcome is unknown.
+            raise RpcError(ErrorCode.TIMEOUT, str(timeout), timer=timeout.timer) from timeout  # The outcome is unknown.
 
         if payloads:
             await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
         if outcome != LocalOutcome.COMMIT:
-            raise RpcError(error_code_of(cause), failure.text if failure else "it was rolled back before")
+            failure = failure or Failure("it was rolled back before", cause, self.timer("check_after"))
+            raise RpcError(error_code_of(cause), failure.text, timer=failure.timer)
 
     async def try_to_commit(
         self, forward: Forward, legs_by_node: dict[str, Effects], payloads: list[Payload]
@@ -250,16 +252,16 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         broker = self.placement["broker"][0]
         try:
             if payloads:
-                await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), self.options.half_timeout, HalfOk)
+                await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), self.timer("half_timeout"), HalfOk)
         except RpcError as refusal:
-            return Failure(refusal.text, Cause.BROKER_UNAVAILABLE)
+            return Failure(refusal.text, Cause.BROKER_UNAVAILABLE, refusal.timer)
 
         try:
             await self.commit_locally(forward, legs_by_node)
         except LockTimeout as timeout:
-            return Failure(str(timeout), Cause.LOCK_TIMEOUT)
+            return Failure(str(timeout), Cause.LOCK_TIMEOUT, timeout.timer)
         except RpcError as refusal:
-            return Failure(refusal.text, cause_of(refusal))
+            return Failure(refusal.text, cause_of(refusal), refusal.timer)
         return None
 
     async def commit_locally(self, forward: Forward, legs_by_node: dict[str, Effects]) -> None:
@@ -518,11 +520,6 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     """Failed deliveries after which a message becomes a dead letter."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
-
-    @property
-    def forward_timeout(self) -> float:
-        """How long a node waits for the answer to a request that it forwards, in seconds."""
-        return 3 * self.retry
 
 
 def place_roles(nodes: list[str]) -> Placement:

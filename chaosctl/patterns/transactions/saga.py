@@ -130,7 +130,7 @@ class Orchestrator(Role["SagaOptions"]):
         if error is None:
             await self.reply(request, accounts.success_reply(request))
         else:
-            await self.reply(request, Error(code=error_code_of(cause_of(error)), text=error.text))
+            await self.reply(request, Error(code=error_code_of(cause_of(error)), text=error.text, timer=error.timer))
             await self.compensate_steps(gid, saga)
 
     def plan(self, legs: Effects) -> Saga:
@@ -165,19 +165,19 @@ class Orchestrator(Role["SagaOptions"]):
         `may_give_up`, else without a limit.
         """
         tries = 0
-        last_error_code: int = ErrorCode.TIMEOUT
+        last_error = RpcError(ErrorCode.TIMEOUT)
         while not may_give_up or tries < self.options.tries:
             tries += 1
             try:
-                await self.rpc(step.participant, Execute(gid=gid, effects=step.effects), self.options.retry, Done)
+                await self.rpc(step.participant, Execute(gid=gid, effects=step.effects), self.timer("retry"), Done)
             except RpcError as error:
                 if error.code == ErrorCode.ABORT:
                     return error
-                last_error_code = error.code
+                last_error = error
                 await self.sleep(self.options.retry)
             else:
                 return None
-        return RpcError(last_error_code, f"{step.participant} did not answer {tries} times")
+        return RpcError(last_error.code, f"{step.participant} did not answer {tries} times", timer=last_error.timer)
 
     async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
         """Decide to compensate, also the failed step, which may have been executed. This is on disk first."""

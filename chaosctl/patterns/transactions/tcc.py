@@ -177,11 +177,12 @@ class TransactionManager(Role["TccOptions"]):
 
         try:
             for participant in participants:
-                await self.rpc(participant, Try(gid=gid, effects=effects[participant]), self.options.try_timeout, Done)
+                step = Try(gid=gid, effects=effects[participant])
+                await self.rpc(participant, step, self.timer("try_timeout"), Done)
         except RpcError as refusal:
             cause = cause_of(refusal)
             await self.cancel(gid, participants, cause)
-            await self.reply(request, Error(code=error_code_of(cause), text=refusal.text))
+            await self.reply(request, Error(code=error_code_of(cause), text=refusal.text, timer=refusal.timer))
         else:
             await self.confirm(gid, participants)
             await self.reply(request, accounts.success_reply(request))

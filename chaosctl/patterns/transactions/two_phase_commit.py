@@ -36,7 +36,7 @@ from functools import partial
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Error, Message, RpcError
+from chaosctl.node.messages import Error, Message, RpcError, Timer
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
@@ -98,6 +98,7 @@ class Vote(Message):
     why: str = ""
     cause: str = ""
     read_only: bool = False
+    timer: Timer | None = None
 
     caption = "vote {yes}"
 
@@ -308,7 +309,8 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
                 await self.reply(worked, Prepare(gid=transaction.gid))
         await self.sleep(self.options.vote_timeout)
         if transaction.state == State.VOTING and len(transaction.worked) == len(answered):
-            await self.abort(transaction, "not all votes came in time", Cause.PARTICIPANT_TIMEOUT)
+            why = "not all votes came in time"
+            await self.abort(transaction, why, Cause.PARTICIPANT_TIMEOUT, self.timer("vote_timeout"))
 
     async def on_vote(self, vote: Vote) -> None:
         """Commit with the last yes; abort with the first no."""
@@ -317,7 +319,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             return  # It is decided: a participant that is prepared will be told, or will ask.
         assert transaction.missing, "the last vote decides"
         if not vote.yes:
-            await self.abort(transaction, vote.why, vote.cause)
+            await self.abort(transaction, vote.why, vote.cause, vote.timer)
             return
         transaction.missing.discard(vote.src)
         if vote.read_only:
@@ -361,7 +363,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             self.store.delete(f"commit/{transaction.gid}")
             self.emit(Ended(gid=transaction.gid))
 
-    async def abort(self, transaction: Transaction, why: str, cause: str) -> None:
+    async def abort(self, transaction: Transaction, why: str, cause: str, timer: Timer | None) -> None:
         """Decide to abort: forget the transaction, without a record."""
         transaction.state = State.ABORTED
         del self.transactions[transaction.gid]
@@ -373,7 +375,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
             # a duplicate could commit a transfer whose client was told that it failed.
             await self.store.sync("seen")
-            await self.reply(transaction.request, Error(code=error_code_of(cause), text=why))
+            await self.reply(transaction.request, Error(code=error_code_of(cause), text=why, timer=timer))
 
     async def on_inquire(self, inquire: Inquire) -> None:
         """Tell a participant in doubt the decision. While the commit record is being written, tell it to wait."""
@@ -435,17 +437,17 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             await self.reply(work, Vote(gid=work.gid, yes=True, read_only=not work.effects))
         except NotAskedToPrepare:
             self.emit(WorkUndone(gid=work.gid))
-        except LockTimeout:
-            await self.refuse(work, "a row is locked", Cause.LOCK_TIMEOUT)
+        except LockTimeout as timeout:
+            await self.refuse(work, "a row is locked", Cause.LOCK_TIMEOUT, timeout.timer)
         except RpcError as refusal:
-            await self.refuse(work, refusal.text, cause_of(refusal))
+            await self.refuse(work, refusal.text, cause_of(refusal), refusal.timer)
         finally:
             self.open_branches.discard(work.gid)
 
-    async def refuse(self, work: Work, why: str, cause: str) -> None:
+    async def refuse(self, work: Work, why: str, cause: str, timer: Timer | None) -> None:
         """Vote no: nothing is changed here."""
         self.emit(VotedNo(gid=work.gid, why=why, cause=cause))
-        await self.reply(work, Vote(gid=work.gid, yes=False, why=why, cause=cause))
+        await self.reply(work, Vote(gid=work.gid, yes=False, why=why, cause=cause, timer=timer))
 
     async def check_covers(self, work: Work) -> None:
         """Check balances without a write; raises RpcError if one is too low, LockTimeout or NotAskedToPrepare."""

@@ -112,7 +112,7 @@ class TxnStore(Role[TxnStoreOptions]):
         elif is_read_only:
             answer = await self.read_from_copy(request.txn)
         else:
-            response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)
+            response = await self.rpc(self.nodes[0], request, self.timer("request_timeout"), TxnOk)
             answer = response.txn
         await self.reply(request, TxnOk(txn=answer))
 
@@ -176,7 +176,7 @@ class TxnStore(Role[TxnStoreOptions]):
         `keys` are the keys that the read needs. Only the broken variant `Fractured` uses them.
         """
         after = self.copied_up_to
-        answer = await self.rpc(self.nodes[0], Since(number=after), self.options.request_timeout, SinceOk)
+        answer = await self.rpc(self.nodes[0], Since(number=after), self.timer("request_timeout"), SinceOk)
         if answer.log and self.copied_up_to > after:
             self.emit(FetchedTwice())
         for number, changes in enumerate(answer.log, after + 1):
@@ -231,7 +231,7 @@ class Fractured(TxnStore):
     async def catch_up(self, keys: set[str]) -> None:
         """Fetch one key after the other."""
         for key in sorted(keys):
-            answer = await self.rpc(self.nodes[0], Since(number=0), self.options.request_timeout, SinceOk)
+            answer = await self.rpc(self.nodes[0], Since(number=0), self.timer("request_timeout"), SinceOk)
             for changes in answer.log:
                 if key in changes:
                     self.copy[key] = changes[key]

@@ -18,6 +18,8 @@ from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
+from chaosctl.node.messages import Timer
+
 SCENARIO = "run of the scenario"
 """The operation that runs `workload.scenario` once. The history has only the requests of that iteration."""
 
@@ -96,7 +98,9 @@ class Outcome(msgspec.Struct, frozen=True):
     error: list[Any] | None = None
     """The error's name, optionally followed by a text."""
     status: int = 0
-    """As in `Operation`."""
+    """As in `Operation`, like the next two."""
+    timer: Timer | None = None
+    no_connection: bool = False
 
 
 def require_int(value: Any) -> int:

@@ -7,6 +7,7 @@ makes it durable but keeps its locks. It is then *in doubt* until any connection
 from collections.abc import Mapping
 from typing import ClassVar, Protocol
 
+from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import Connector, DriverConnection
 from chaosctl.support.registry import load
 
@@ -21,15 +22,21 @@ class StatementRejected(Exception):
     """The database rejected a statement, which had no effect."""
 
 
+class Deadlock(LockTimeout):
+    """The server has rolled back a transaction to end a deadlock, without waiting for the lock timeout."""
+
+
 class Dialect(Connector, Protocol):
     """The statements of one kind of server.
 
-    Every method blocks. It may raise ConnectionLost, or LockTimeout if a row stays locked or the transaction loses a
-    deadlock.
+    Every method blocks. It may raise ConnectionLost, LockTimeout if a row stays locked, or Deadlock.
     """
 
     ties_prepared_to_connection: ClassVar[bool]
     """Whether the connection that prepared a transaction must close before another one can finish it."""
+
+    lock_timeout_step_s: ClassVar[float]
+    """The server's lock timeout must be a multiple of this."""
 
     def __init__(self, address: str, client_name: str) -> None:
         """`address` is the server's Unix socket. `client_name` identifies this role's connections on the server."""

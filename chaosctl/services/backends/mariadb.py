@@ -13,7 +13,6 @@ holds the transaction. XA COMMIT then reports success and commits nothing. So `f
 examples/mariadb/lost_commit.py reproduces the bug.
 """
 
-import math
 import re
 import time
 from collections.abc import Iterator, Mapping
@@ -24,7 +23,7 @@ import pymysql
 
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.backends.dialect import StatementRejected
+from chaosctl.services.backends.dialect import Deadlock, StatementRejected
 from chaosctl.services.linux.users import current_user
 
 SETUP_STATEMENTS = (
@@ -59,8 +58,10 @@ def _translate_errors() -> Iterator[None]:
     except pymysql.err.MySQLError as error:
         code = error.args[0] if error.args else 0
         text = str(error)
-        if code in (LOCK_WAIT_TIMEOUT, DEADLOCK, *ROLLED_BACK_CODES):
+        if code == LOCK_WAIT_TIMEOUT:
             raise LockTimeout(text) from error
+        if code in (DEADLOCK, *ROLLED_BACK_CODES):
+            raise Deadlock(text) from error
         if code in DISK_FULL_CODES:
             raise StatementRejected(text) from error
         if isinstance(error, pymysql.err.ProgrammingError):
@@ -92,6 +93,7 @@ class MariaDbDialect:
     """Implements `Dialect`, which documents the methods. Lock timeouts are rounded up to whole seconds."""
 
     ties_prepared_to_connection: ClassVar[bool] = True
+    lock_timeout_step_s: ClassVar[float] = 1.0
 
     def __init__(self, address: str, client_name: str) -> None:  # noqa: ARG002 - `take_over` finds connections by database.
         self._address = address
@@ -132,7 +134,7 @@ class MariaDbDialect:
 
     @_translate_errors()
     def begin(self, session: Session, gid: str | None, lock_timeout_s: float) -> None:
-        session.run(f"SET innodb_lock_wait_timeout = {max(1, math.ceil(lock_timeout_s))}")
+        session.run(f"SET innodb_lock_wait_timeout = {round(lock_timeout_s)}")
         session.run("BEGIN" if gid is None else f"XA START {_xid(session, gid)}")
         session.gid = gid
 

@@ -16,7 +16,7 @@ from psycopg import errors
 
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.backends.dialect import StatementRejected
+from chaosctl.services.backends.dialect import Deadlock, StatementRejected
 
 CREATE_TABLE = "CREATE TABLE IF NOT EXISTS rows (key text PRIMARY KEY, value bytea)"
 LOCK_ROW = "SELECT value FROM rows WHERE key = %s FOR UPDATE"
@@ -25,8 +25,6 @@ SCAN_ROWS = "SELECT key, value FROM rows WHERE starts_with(key, %s) AND value IS
 TERMINATE_OTHER_CONNECTIONS = """SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
 WHERE application_name = %s AND pid <> pg_backend_pid()"""
 """Ends the other connections with this client name, and waits up to 5000 ms for each to be gone."""
-
-LOCK_ERRORS = (errors.LockNotAvailable, errors.DeadlockDetected)
 
 REJECTIONS = (errors.DiskFull, errors.DuplicateObject, errors.OutOfMemory)
 """The last one is how PostgreSQL reports that it has too many prepared transactions."""
@@ -37,8 +35,10 @@ def _translate_errors() -> Iterator[None]:
     """Convert psycopg's exceptions to those that `Dialect` documents."""
     try:
         yield
-    except LOCK_ERRORS as error:
+    except errors.LockNotAvailable as error:
         raise LockTimeout(str(error)) from error
+    except errors.DeadlockDetected as error:
+        raise Deadlock(str(error)) from error
     except REJECTIONS as error:
         first_line, _, _hints = str(error).partition("\n")
         raise StatementRejected(first_line) from error
@@ -50,6 +50,7 @@ class PostgreSqlDialect:
     """Implements `Dialect`, which documents the methods."""
 
     ties_prepared_to_connection: ClassVar[bool] = False
+    lock_timeout_step_s: ClassVar[float] = 0.001
 
     def __init__(self, address: str, client_name: str) -> None:
         self._address = address
@@ -80,8 +81,7 @@ class PostgreSqlDialect:
 
     @_translate_errors()
     def begin(self, connection: psycopg.Connection, gid: str | None, lock_timeout_s: float) -> None:  # noqa: ARG002 - only `prepare` needs the gid.
-        timeout_ms = max(1, round(lock_timeout_s * 1000))  # 0 would disable the timeout.
-        connection.execute(f"BEGIN; SET LOCAL lock_timeout = {timeout_ms}")
+        connection.execute(f"BEGIN; SET LOCAL lock_timeout = {round(lock_timeout_s * 1000)}")
 
     @_translate_errors()
     def lock_and_get(self, connection: psycopg.Connection, key: str) -> bytes | None:

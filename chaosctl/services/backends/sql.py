@@ -16,18 +16,19 @@ the node just before or after it.
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
+from math import ceil
 from typing import Any, TypeVar
 
 import trio
 
-from chaosctl.node.database import LocalTransaction
+from chaosctl.node.database import LOCK_TIMEOUT_OPTION, LocalTransaction
 from chaosctl.node.incarnation import Incarnation
-from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.node.messages import ErrorCode, RpcError, Timer
 from chaosctl.node.points import Point
 from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, HeldEvent
-from chaosctl.node.role import WriteCallback
+from chaosctl.node.role import LockTimeout, WriteCallback
 from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
-from chaosctl.services.backends.dialect import Dialect, StatementRejected, load_dialect
+from chaosctl.services.backends.dialect import Deadlock, Dialect, StatementRejected, load_dialect
 from chaosctl.services.backends.intent_log import IntentLog, Step
 
 T = TypeVar("T")
@@ -94,6 +95,10 @@ class SqlDatabase:
         """Call a dialect method within a transaction. Raises RpcError if the server refuses or is unreachable."""
         try:
             return await transaction.connection.call(function, *arguments)
+        except LockTimeout as timeout:
+            if not isinstance(timeout, Deadlock):
+                timeout.timer = Timer(LOCK_TIMEOUT_OPTION, self._server_lock_timeout_s())
+            raise
         except StatementRejected as rejection:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
         except ConnectionLost as lost:
@@ -102,10 +107,14 @@ class SqlDatabase:
 
     # Plain transactions
 
+    def _server_lock_timeout_s(self) -> float:
+        """Return the lock timeout, rounded up to what the server can do. It is never 0, which would disable it."""
+        step_s = self.dialect.lock_timeout_step_s
+        return step_s * max(1, ceil(round(self._clock.true_seconds(self._lock_timeout) / step_s, 6)))
+
     async def _begin(self, gid: str | None) -> Connection:
-        lock_timeout_s = self._clock.true_seconds(self._lock_timeout)
         try:
-            return await self._transaction_pool.acquire(self.dialect.begin, gid, lock_timeout_s)
+            return await self._transaction_pool.acquire(self.dialect.begin, gid, self._server_lock_timeout_s())
         except ConnectionLost as lost:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
 

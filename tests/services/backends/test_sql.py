@@ -131,8 +131,9 @@ async def test_a_prepared_transaction_keeps_its_lock_across_a_restart(server, ro
 
     async with start_node(server, disk, role, incarnation=1) as node:
         assert gid in node.database.prepared()
-        with pytest.raises(LockTimeout):
+        with pytest.raises(LockTimeout) as timeout:
             await read(node.database, "locked")
+        assert timeout.value.timer.option == "lock_timeout"
         assert await node.database.commit_prepared(gid, then=lambda: node.emit("committed"))
         assert "committed" in node.sent_events()
         assert not await node.database.commit_prepared(gid)

@@ -106,4 +106,4 @@ class Arbiter(Role[LeaderWorkersOptions]):
         """Ask the leader. If it refuses or does not answer, so does this node."""
         if not self.view.leader:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody leads yet")
-        return await self.rpc(self.view.leader, request, self.options.request_timeout, answer)
+        return await self.rpc(self.view.leader, request, self.timer("request_timeout"), answer)

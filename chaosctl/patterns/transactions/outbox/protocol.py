@@ -10,7 +10,7 @@ from typing import ClassVar
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Message
+from chaosctl.node.messages import Message, Timer
 from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Mode, Timeout
 from chaosctl.node.tables import Changes, Cursor
 from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
@@ -256,9 +256,9 @@ class OutboxOptions(AccountOptions, frozen=True):
     """How long a transaction waits for a locked row."""
 
     @property
-    def forward_timeout(self) -> float:
-        """How long a node waits for the answer to a request that it forwards, in seconds."""
-        return 2 * self.retry
+    def forward_timer(self) -> Timer:
+        """How long a node waits for the answer to a request that it forwards."""
+        return Timer("retry", 2 * self.retry)
 
     @property
     def transit_timeout(self) -> float:

@@ -93,7 +93,7 @@ class ResourceManager(Role[OutboxOptions]):
         if first_node == self.node_id:
             await self.run_first_step(forward)
         else:
-            await self.rpc(first_node, forward, self.options.forward_timeout, Taken)
+            await self.rpc(first_node, forward, self.options.forward_timer, Taken)
         await self.reply(request, accounts.success_reply(request))
 
     async def on_forward(self, forward: Forward) -> None:
@@ -114,7 +114,7 @@ class ResourceManager(Role[OutboxOptions]):
             except RpcError as refusal:
                 answer = await self.refuse(forward.gid, Answer(refusal.text, cause_of(refusal)))
         except LockTimeout as timeout:  # Not a refusal: a later copy may succeed.
-            raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout
+            raise RpcError(ErrorCode.TIMEOUT, str(timeout), timer=timeout.timer) from timeout
         if answer.cause:
             raise RpcError(error_code_of(answer.cause), answer.why)
 
