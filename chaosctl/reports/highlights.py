@@ -5,10 +5,9 @@
     detect-time    99.1 ms
 
 Lost or doubled writes come first, if there are any. Then comes availability, overall and by phase: the share of
-operations that were answered within their timeout, or without a rate their share of the clients' time. Special lines
-may follow it: operations that were never sent or had to wait for the end of a fault, and how fast a broadcast spread.
-Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, the latency if it
-rose, and a line for the clients of each region.
+operations that were answered within their timeout, or without a rate their share of the clients' time. How fast a
+broadcast spread may follow it. Then come the metrics that have a threshold, those that the experiment file lists in
+`highlight`, the latency if it rose, and a line for the clients of each region.
 
 A threshold covers the whole run unless it has a scope. A scope is a phase (before, during or after the faults), a side
 of a partition, or one kind of operation.
@@ -21,7 +20,6 @@ from typing import NamedTuple
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.experiment.model import SIDES
@@ -40,7 +38,7 @@ from chaosctl.reports.summary import outage_name, overall_value, time_share_word
 from chaosctl.support.text import printable
 
 MAX_METRICS = 4
-"""Metrics that the opening shows, besides the waiting operations and the latency."""
+"""Metrics that the opening shows, besides the latency."""
 
 MAX_REGIONS = 6
 """Regions that the opening has room for. The table of metrics has them all."""
@@ -76,7 +74,6 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     candidates = [
         *harms,
         metric_highlight(run, "availability", for_whole_run.get("availability")),
-        _unsent_operations(run),
         _stable_latency(run),
     ]
 
@@ -91,7 +88,7 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     measured = [highlight for highlight in candidates if highlight is not None]
     lines = Counter(highlight.name for highlight in measured)  # Two values of one metric must say how they differ.
     measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
-    special_lines = [*_waiting_operations(run), *_risen_latency(run), *_busiest_node(run, measured), *_regions(run)]
+    special_lines = [*_risen_latency(run), *_busiest_node(run, measured), *_regions(run)]
     return [*measured[:MAX_METRICS], *special_lines]
 
 
@@ -183,17 +180,6 @@ def _harms(run: StoredRun, lost_threshold: ThresholdResult | None) -> Iterator[H
         yield Highlight("doubled", str(doubled), "took effect, or came out, more than once", is_harm=True)
 
 
-def _waiting_operations(run: StoredRun) -> Iterator[Highlight]:
-    """Yield how many answers came only after their fault, if that explains a low availability during faults.
-
-    A few answers are under way at the end of almost any fault. They get no line unless they are 1 % of its operations.
-    """
-    waiting = run.metrics.find("operations", phase="faults", type="after-fault") if run.metrics else None
-    if waiting is not None and waiting.value and waiting.value >= waiting.samples / 100:
-        note = "in time, so available overall, but not during faults"
-        yield Highlight(SLICE_LABELS["after-fault"], f"{waiting.value:.0f}", note, "operations due during faults")
-
-
 def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
     """Yield the lowest percentile of latency that rose during faults, if one did."""
     for name in ("latency-p50", "latency-p95", "latency-p99"):
@@ -248,19 +234,6 @@ def _rounded(measured: MeasuredValue | None, unit: str) -> str:
     if measured is None or measured.value is None:
         return ""
     return (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
-
-
-def _unsent_operations(run: StoredRun) -> Highlight | None:
-    """Return how many operations the workload scheduled but no client sent, with the most frequent reason.
-
-    The error of such an operation is a list that starts with NOT_SENT and ends with the reason.
-    """
-    errors = [row.error for row in run.recording.operations if row.error]
-    reasons = Counter(str(error[-1]) for error in errors if error[0] == NOT_SENT)
-    if not reasons:
-        return None
-    reason, _count = reasons.most_common(1)[0]
-    return Highlight("not sent", str(reasons.total()), printable(f"counted as unavailable: {reason}"))
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:

@@ -42,6 +42,7 @@ from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.refusals import undeclared_status_hints
 from chaosctl.reports.steps import StepRow, step_headings, step_rows, untested_notes
 from chaosctl.reports.summary import threshold_name, time_share_words, unit_of
+from chaosctl.reports.unserved import MainReason, main_reason
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
@@ -72,6 +73,8 @@ class Story(msgspec.Struct, frozen=True):
     not_tried: tuple[str, ...]
     """Sentences about the faults and operations that the run left out."""
     metrics: tuple[Highlight, ...]
+    unserved: MainReason | None
+    """The main reason why operations were not served, if availability is visibly short."""
     next_command: str
     blamed_step: str = ""
     """The name in `steps` of the one after which the damage appeared."""
@@ -108,6 +111,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
         steps=(step_headings(run.recording), *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
         metrics=() if is_counterexample else tuple(highlights_of(run)),
+        unserved=main_reason(run),
         next_command=_next_command(run, report_options),
         blamed_step=_blamed_step(run),
         reproduce_command=rerun_command(reproduction) if reproduction.is_file() else "",

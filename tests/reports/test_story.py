@@ -61,12 +61,10 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
-    metrics = story_of(store(builder, PASS | {"thresholds": [threshold]})).metrics
-    assert [(metric.name, metric.value) for metric in metrics] == [
-        ("availability", "100 %"),
-        ("answered after the fault", "10"),
-        ("latency-p50", "501 ms"),
-    ]
+    story = story_of(store(builder, PASS | {"thresholds": [threshold]}))
+    metrics = story.metrics
+    assert [(metric.name, metric.value) for metric in metrics] == [("availability", "100 %"), ("latency-p50", "501 ms")]
+    assert story.unserved.text == "Unserved during faults: 10 of 10 got an answer only after the fault had ended."
     assert metrics[0].note == "threshold: at least 99 %; before 100 %, during faults 0 %, after 100 %"
 
 
@@ -110,8 +108,8 @@ def test_each_side_has_a_timeline_row(store):
 
 
 def test_unsent_operations_are_shown(store):
-    metrics = story_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS)).metrics
-    assert [(metric.name, metric.value) for metric in metrics] == [("availability", "50.0 %"), ("not sent", "1")]
+    story = story_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
+    assert story.unserved.text.startswith("Unserved: 1 of 1 was not sent")
 
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])

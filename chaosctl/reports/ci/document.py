@@ -16,9 +16,11 @@ from chaosctl.analysis.history.files.origin import Origin, read_origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import PhaseName, Phases
 from chaosctl.analysis.metrics.clients import Window, availability_windows
+from chaosctl.analysis.metrics.unserved import UnservedReason
 from chaosctl.faults.row import FaultRow, encode_fault
+from chaosctl.reports.unserved import reasons_by_phase
 
 AVAILABILITY_WINDOWS = 100
 """The number of time windows in `Report.availability`."""
@@ -63,6 +65,8 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     leaders: list[LeaderTerm]
     availability: list[Window]
     """For each equal part of the run, the availability: a share of operations, or without a rate of their time."""
+    unserved: dict[PhaseName, list[UnservedReason]]
+    """Why availability is short in the phases "all" and "faults", the most costly reason first."""
 
 
 def as_json(run: StoredRun) -> dict[str, Any]:
@@ -87,6 +91,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         faults=list(run.recording.faults),
         leaders=terms_of(run.recording),
         availability=availability_windows(run.recording, AVAILABILITY_WINDOWS) if has_true_times else [],
+        unserved=reasons_by_phase(run),
     )
     return dict(msgspec.to_builtins(report, enc_hook=encode_fault))
 

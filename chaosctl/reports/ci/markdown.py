@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import summary
+from chaosctl.reports import summary, unserved
 from chaosctl.reports.episodes import episodes_of
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
@@ -85,6 +85,7 @@ def _render_run(run: StoredRun) -> str:
         *_evidence_blocks(run),
         *_timeline_blocks(run),
         *_metric_blocks(run),
+        *_unserved_blocks(run),
         *_result_table("Thresholds", summary.threshold_lines(run)),
         *_result_table("Checks", summary.check_lines(run)),
         *_problem_blocks(run),
@@ -121,6 +122,8 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     yield from map(escape, story.not_tried)
     if story.metrics:
         yield table([("Metric", "Value", ""), *(metric[:3] for metric in story.metrics)], (LEFT, RIGHT, LEFT))
+    if story.unserved:
+        yield escape(story.unserved.text)
 
 
 def _result_table(title: str, results: list[ResultLine]) -> list[str]:
@@ -143,6 +146,12 @@ def _metric_blocks(run: StoredRun) -> list[str]:
     phases, rows, notes = summary.metric_table(run, show_all=False)
     blocks = [f"### {summary.metrics_title(run).capitalize()}", table([("", *phases), *rows])] if rows else []
     return [*blocks, *map(escape, notes)]
+
+
+def _unserved_blocks(run: StoredRun) -> Iterator[str]:
+    for title, rows in unserved.unserved_tables(run):
+        yield f"### {escape(title)}"
+        yield table([unserved.HEADINGS, *rows], (RIGHT, RIGHT, LEFT))
 
 
 def _evidence_blocks(run: StoredRun) -> list[str]:

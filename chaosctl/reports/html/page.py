@@ -19,7 +19,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.reports import summary
+from chaosctl.reports import summary, unserved
 from chaosctl.reports.episodes import episodes_of
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
@@ -114,6 +114,7 @@ def _run_page(run: StoredRun) -> str:
         headings=step_headings(run.recording),
         time_text=time_text,
         summary=summary,
+        unserved=unserved,
         symbols=UNICODE,
         scale=scale,
         bands=fault_bands(phases, scale, episodes),

@@ -8,8 +8,8 @@
     metrics                      before   faults    after       all
     availability in 0.5 s         100 %     71 %    100 %   87.86 %
 
-The report has six sections: an opening, a sequence diagram, the checks, a timeline, the metrics,
-and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
+The report has seven sections: an opening, a sequence diagram, the checks, a timeline, the metrics, why operations were
+not served, and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
 """
 
 import sys
@@ -34,6 +34,7 @@ from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
+    COLUMN_GAP,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
     availability_style,
@@ -50,6 +51,7 @@ from chaosctl.reports.terminal.parts import (
     verdict_style,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
+from chaosctl.reports.unserved import unserved_tables
 from chaosctl.support.text import plural, printable
 
 TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
@@ -82,6 +84,7 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     console.print(_timeline_section(run, symbols, console.width))
     if run.metrics:
         console.print(_metrics_section(run, console.width, show_all=show_all), crop=False)
+    console.print(_unserved_section(run, width))
     if show_all:
         console.print(_log_section(run), crop=False)
     console.print(_problem_section(run))
@@ -137,6 +140,8 @@ def _opening_section(
     parts.append("")
     if story.metrics:
         parts.append(highlights_table(story, width))
+    if story.unserved:
+        parts.append(paragraph_of(story.unserved.text, width))
     if story.reproduce_command:
         parts.append(unwrapped_line(f"  Reproduce: {story.reproduce_command}"))
     next_step = f"Next: {story.next_command}"
@@ -268,6 +273,17 @@ def _log_section(run: StoredRun) -> RenderableType:
         command = f"chaosctl report --transcript {run_argument(run)}"
         lines.append(unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))
     return Group(_title("logs"), *lines, "")
+
+
+def _unserved_section(run: StoredRun, width: int) -> RenderableType:
+    parts: list[RenderableType] = []
+    for title, rows in unserved_tables(run):
+        numbers = (Column(justify="right", no_wrap=True) for _ in range(2))
+        table = grid(*numbers, Column(overflow="fold", max_width=width), gap=COLUMN_GAP)
+        for row in rows:
+            table.add_row(*map(Text, row))
+        parts += [_title(title.lower()), indented(table), ""]
+    return Group(*parts)
 
 
 def _problem_section(run: StoredRun) -> RenderableType:

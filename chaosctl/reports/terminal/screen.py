@@ -35,7 +35,7 @@ from chaosctl.reports.refusals import refusals_note
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
-from chaosctl.reports.story import story_of
+from chaosctl.reports.story import Story, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
     INDENT,
@@ -134,6 +134,7 @@ class _Priority(IntEnum):
     OUTLINE = auto()
     FAULTS = auto()
     DESCRIPTION = auto()
+    MINOR = auto()
 
 
 class _Section(NamedTuple):
@@ -173,8 +174,7 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
     for notes in (story.not_tried, problems):
         yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
-    if story.metrics:
-        yield _Section(_Priority.METRICS, [Group("", highlights_table(story, width))])
+    yield from _metric_sections(story, width)
     if refusals := refusals_note(run.recording, only_notable=True):
         yield _Section(_Priority.METRICS, _sentence_versions([refusals], width))
     if story.reproduce_command:
@@ -190,6 +190,19 @@ def _quote_versions(quotes: Quotes, width: int) -> Iterator[RenderableType]:
     """Yield ever fewer lines of the logs. One or two may take a second row each."""
     for limit in range(min(len(quotes.ranked), MAX_QUOTE_ROWS), 0, -1):
         yield quotes_block(quotes, width, limit, rows_each=min(2, MAX_QUOTE_ROWS // limit))
+
+
+def _metric_sections(story: Story, width: int) -> Iterator[_Section]:
+    if story.metrics:
+        # The steps that led to a failure may need every row. The reason for unserved operations then replaces a gap.
+        is_crowded = story.verdict == "fail" and not story.steps and story.unserved and not story.unserved.is_minor
+        table = highlights_table(story, width)
+        if is_crowded:
+            yield _Section(_Priority.MINOR, [""])
+        yield _Section(_Priority.METRICS, [table if is_crowded else Group("", table)])
+    if story.unserved:
+        priority = _Priority.MINOR if story.unserved.is_minor else _Priority.METRICS
+        yield _Section(priority, [paragraph_of(story.unserved.text, width)])
 
 
 def _outline_versions(outline: Outline, description: str, symbols: Symbols, width: int) -> Iterator[RenderableType]:

@@ -1,0 +1,148 @@
+"""Why operations were not served: each one that `availability` counts against a system has exactly one reason.
+
+    142  timer            request_timeout, 0.4 s, a default
+     12  refused          "no leader is known here"
+      6  client-timeout   workload.timeout, 5 s
+
+The reasons are read from the history, and never guessed. An error names the timer that caused it, because the node
+that gave up has put it there (`messages.Timer`).
+
+The texts of errors are untrusted, and may all differ. So texts that differ only in their numbers count as one reason,
+and if that still leaves too many, the rare ones are merged.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
+from chaosctl.support.text import shorten
+
+CLIENT_TIMEOUT = "workload.timeout"
+
+MAX_DISTINCT_ERRORS = 8
+"""Errors beyond the most frequent ones are merged into one reason of each kind."""
+
+MAX_TEXT_CHARS = 200
+
+NUMBER = re.compile(r"(?<!status )(?<!\d)\d+")
+"""Such as a key or a node in an error. An HTTP status is left alone, because it is the reason itself."""
+
+Kind = Literal[
+    "timer",  # A timer of the pattern expired.
+    "client-timeout",  # The client got no answer in time.
+    "no-connection",
+    "connection-broken",
+    "not-sent",
+    "refused",  # An error said that the operation had no effect.
+    "error",  # An error left that open.
+    "after-fault",  # The answer came in time, but had to wait for the end of the fault.
+]
+
+
+class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The operations that were not served for one reason."""
+
+    kind: Kind
+    operations: int
+    share: float
+    """The availability that they cost. Without a rate, this is a share of the clients' time."""
+    text: str = ""
+    """The most frequent text of their errors, or why they were not sent."""
+    has_other_texts: bool = False
+    seconds: float | None = None
+    """How long a node or the client waited before it gave up."""
+    option: str = ""
+    """What sets that time: an option of the pattern, or `workload.timeout`."""
+    option_seconds: float | None = None
+    """Its value in this run. `seconds` differs if, for example, a node waits twice as long."""
+    is_default: bool = False
+    """Whether the experiment file leaves that value to chaosctl."""
+
+
+def unserved_reasons(recording: Recording, phase: PhaseName) -> list[UnservedReason]:
+    """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1."""
+    selection = Slice(phase)
+    samples = demand_of(recording).by_slice.get(selection, [])
+    groups: defaultdict[_Key, list[Sample]] = defaultdict(list)
+    for sample in samples:
+        if not sample.is_available(selection):
+            groups[_key_of(sample.call, recording.info)].append(sample)
+
+    due_weight = _weight(samples)
+    reasons = [_reason(key, group, due_weight, recording.info) for key, group in _merge_rare(groups).items()]
+    return sorted(reasons, key=lambda reason: -reason.share)
+
+
+class _Key(NamedTuple):
+    """What the operations of one reason have in common."""
+
+    kind: Kind
+    wording: str = ""
+    option: str = ""
+    seconds: float | None = None
+
+
+def _key_of(call: Call, info: RunInfo) -> _Key:
+    if call.is_in_time:
+        return _Key("after-fault")
+    if call.error == NOT_SENT:
+        return _Key("not-sent", _text_of(call))
+    # Before the timeout, because a client that has no other node keeps trying to connect until then.
+    if call.error == "connection-refused" or call.last.no_connection:
+        return _Key("no-connection")
+    if call.is_answered or call.has_timed_out or call.error == "net-timeout":
+        return _Key("client-timeout", option=CLIENT_TIMEOUT, seconds=info.timeout)
+    if call.error == "connection-broken":
+        return _Key("connection-broken")
+    return _key_of_error(call, info)
+
+
+def _key_of_error(call: Call, info: RunInfo) -> _Key:
+    if info.pattern and (timer := call.last.timer):
+        # A time without a name may be drawn at random, so all of those are one reason.
+        return _Key("timer", option=timer.option, seconds=timer.seconds if timer.option else None)
+    return _Key("refused" if call.outcome == "fail" else "error", NUMBER.sub("0", _text_of(call)))
+
+
+def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
+    errors = [key for key in groups if key.kind in ("refused", "error")]
+    if len(errors) <= MAX_DISTINCT_ERRORS:
+        return groups
+    by_weight = sorted(errors, key=lambda key: -_weight(groups[key]))
+    rare = set(errors) - {key for key in by_weight[:MAX_DISTINCT_ERRORS] if len(groups[key]) > 1}
+    merged: defaultdict[_Key, list[Sample]] = defaultdict(list)
+    for key, samples in groups.items():
+        merged[_Key(key.kind) if key in rare else key] += samples
+    return merged
+
+
+def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> UnservedReason:
+    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()  # One may have several samples.
+    reason = UnservedReason(kind=key.kind, operations=len(calls), share=_weight(samples) / due_weight)
+    if key.kind in ("timer", "not-sent", "refused", "error"):
+        texts = Counter(map(_text_of, calls))
+        [(reason.text, _)] = texts.most_common(1)
+        reason.has_other_texts = len(texts) > 1
+    if key.option:
+        value = info.timeout if key.kind == "client-timeout" else info.options.get(key.option)
+        reason.option, reason.seconds = key.option, key.seconds
+        reason.option_seconds = value if isinstance(value, int | float) else None
+        reason.is_default = key.option in info.default_times
+    return reason
+
+
+def _text_of(call: Call) -> str:
+    """Return the text of an error, or its name if it has none."""
+    return shorten(next((str(part) for part in reversed(call.last.error or ()) if part), ""), MAX_TEXT_CHARS)
+
+
+def _weight(samples: Iterable[Sample]) -> int:
+    return sum(sample.weight for sample in samples)

@@ -1,0 +1,184 @@
+"""Each operation that availability counts as unserved has a reason, and the reports give it."""
+
+import io
+from string import ascii_lowercase
+
+import pytest
+from rich.console import Console
+
+from chaosctl.analysis.metrics.unserved import MAX_DISTINCT_ERRORS, unserved_reasons
+from chaosctl.node.messages import Timer
+from chaosctl.patterns import PATTERNS
+from chaosctl.reports.ci import document, markdown
+from chaosctl.reports.html import page
+from chaosctl.reports.terminal import full, screen
+from chaosctl.reports.unserved import main_reason, unserved_tables
+from tests.analysis.metrics.run_builder import RunBuilder
+
+TROUBLED = """
+name = "troubled"
+duration = "5s"
+seed = 1
+workload = { rate = 30, timeout = "2s", pinned = true }
+system = { pattern = "raft", nodes = 5 }
+faults = [
+    { kind = "partition", groups = [["n1", "n2"], ["n3", "n4", "n5"]], at = "0.6s", duration = "0.8s" },
+    { kind = "delay", target = "n1", amount = "300ms", at = "1.8s", duration = "0.8s" },
+    { kind = "pause", target = "n2", at = "2.8s", duration = "0.8s" },
+    { kind = "pause", target = "n5", at = "3.8s", duration = "0.8s" },
+]
+"""
+
+REFUSALS_BY_STATE = {
+    "a newer term has begun",
+    "another one leads by now",
+    "deposed",
+    "deposed before enough copies had it",
+    "no backup, or another view",
+    "no leader is known here",
+    "no leader that a majority answers",
+    "no leader that a majority confirms",
+    "no leader that a majority obeys",
+    "no lease",
+    "nobody leads yet",
+    "somebody takes over",
+    "this node does not lead",
+    "this supervisor does not lead",
+}
+"""The errors that a node gives at once, because of what it knows. Any other error must name a timer."""
+
+SLOW_LEADER = """
+name = "slow-leader"
+duration = "6s"
+seed = 1
+workload = { rate = 10, timeout = "5s" }
+faults = [{ kind = "delay", target = "leader", amount = "300ms", at = "3s", duration = "2s" }]
+system = { pattern = "raft", options = { election_timeout_min = "1s", election_timeout_max = "2s" } }
+"""
+
+CONTENDED = """
+name = "contended"
+duration = "3s"
+seed = 1
+network.latency = "30ms"
+workload.rate = 50
+system = { pattern = "two-phase-commit", nodes = 3 }
+"""
+
+
+def failing(builder: RunBuilder, *texts: str, took_ms: float = 1, **fields) -> RunBuilder:
+    """Add a refused operation for each text. A served one comes first, so that they are no part of the start."""
+    builder.call(0, 1)
+    for text in texts:
+        builder.call(100, took_ms, "fail:temporarily-unavailable", **fields)
+        max(builder.recording.operations, key=lambda row: row.index).error[1] = text
+    return builder
+
+
+def printed(render, run) -> str:
+    output = io.StringIO()
+    render(run, Console(file=output, width=200))
+    return output.getvalue()
+
+
+@pytest.mark.parametrize("pattern", [name for name in PATTERNS if name != "failure-detector"])  # It has no clients.
+def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
+    finished = simulate(TROUBLED, overrides=[f"system.pattern={pattern}"]).finished
+    for phase in ("all", "faults"):
+        reasons = unserved_reasons(finished.recording, phase)
+        assert sum(reason.share for reason in reasons) == pytest.approx(
+            1 - finished.metrics.find("availability", phase=phase).value
+        )
+        assert {reason.text for reason in reasons if reason.kind in ("refused", "error")} <= REFUSALS_BY_STATE
+        assert all(reason.option_seconds and reason.is_default for reason in reasons if reason.kind == "timer")
+
+
+@pytest.mark.parametrize("pattern", ["raft-election", "bully", "ring"])
+def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, pattern):
+    """These use one text with and without a timer, so the test above cannot tell."""
+    fault = 'faults=[{ kind = "pause", target = "leader", at = "1s", duration = "1s" }]'
+    overrides = [f"system.pattern={pattern}", fault, "workload.kind=leadership", "duration=2s"]
+    recording = simulate(TROUBLED, overrides=overrides).finished.recording
+    assert "request_timeout" in {reason.option for reason in unserved_reasons(recording, "all")}
+
+
+def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
+    run = simulated(SLOW_LEADER)
+    [reason] = document.as_json(run)["unserved"]["all"]
+    count = reason["operations"]
+    assert count == run.metrics.find("operations", type="info").value
+    sentence = f"{count} of {count} gave up after `request_timeout`, 400 ms, a default."
+    reports = [printed(full.render, run), markdown.render(run).replace("\\", ""), page.render(run)]
+    assert all(sentence in report for report in [printed(screen.render, run), *reports])
+    assert all("not applied in time" in report for report in reports)
+
+
+def test_a_value_from_the_file_is_no_default(simulated):
+    run = simulated(SLOW_LEADER.replace("options = {", 'options = { request_timeout = "350ms",'))
+    assert main_reason(run).text.endswith("gave up after `request_timeout`, 350 ms.")
+
+
+def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(simulated):
+    """A round trip of 60 ms makes the default of 50 ms three times as long."""
+    assert main_reason(simulated(CONTENDED)).text.endswith("gave up after `lock_timeout`, 150 ms, a default.")
+
+
+@pytest.mark.parametrize(
+    ("timer", "words"),
+    [
+        (Timer("retry", 0.2), "twice `retry`, 100 ms"),
+        (Timer("retry", 1), "1 s, which follows from `retry`, 100 ms"),
+        (Timer("", 0.2), 'a node\'s timeout: "silent"'),
+    ],
+)
+def test_a_wait_that_differs_from_its_option_is_told(store, timer, words):
+    run = store(failing(RunBuilder(options={"retry": 0.1}), "silent", timer=timer))
+    assert main_reason(run).text == f"Unserved: 1 of 1 gave up after {words}."
+
+
+def test_each_ending_has_its_reason(store):
+    builder = failing(RunBuilder(default_times=("workload.timeout",)), "refused by the kernel", no_connection=True)
+    builder.call(200, 1000, "fail:connection-refused").call(300, 1000, "info:net-timeout").call(400, 1500)
+    builder.call(500, 5, "info:connection-broken").call(600, 5, "info:crash").call(700, 5, "fail:abort", refused=True)
+    builder.call(9000, 5, "info:crash")  # Availability leaves out the grace period.
+    [table] = unserved_tables(store(builder))
+    assert table.title == "Unserved: 6, or 75.0 % of all operations"
+    assert table.rows == [
+        ("2", "25.0 %", "got no connection to a node"),
+        ("2", "25.0 %", "got no answer within `workload.timeout`, 1 s, a default"),
+        ("1", "12.5 %", "lost the connection before the answer"),
+        ("1", "12.5 %", 'ended in the error "crash"'),
+    ]
+
+
+def test_without_a_rate_one_hang_outweighs_quick_refusals(store):
+    """The hang spans the start of a fault, where availability splits it in two."""
+    builder = failing(RunBuilder(is_closed_loop=True), *["no"] * 10, took_ms=25).fault(1000, 1200)
+    run = store(builder.call(500, 1000, "info:net-timeout"))
+    assert main_reason(run).text.startswith("Unserved: 1 of 11, with 80.0 % of the lost time, got no answer within")
+    shares = [reason.share for reason in unserved_reasons(run.recording, "all")]
+    assert sum(shares) == pytest.approx(1 - run.metrics.find("availability").value)
+
+
+def test_errors_are_grouped_by_wording_and_status():
+    builder = failing(RunBuilder(), "GET /1: status 503", "GET /22: status 503", "GET /1: status 500")
+    assert [reason.operations for reason in unserved_reasons(builder.recording, "all")] == [2, 1]
+
+
+def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
+    texts = [f"\x1b[2J<script>{letter}" + "x" * 10_000 for letter in ascii_lowercase] * 2
+    run = store(failing(RunBuilder(pattern=""), *texts, timer=Timer("forged", 1)))
+    reasons = unserved_reasons(run.recording, "all")
+    assert [reason.operations for reason in reasons] == [52 - 2 * MAX_DISTINCT_ERRORS] + [2] * MAX_DISTINCT_ERRORS
+    assert len(main_reason(run).text) < 160
+    assert "\x1b" not in printed(full.render, run)
+    assert "[2J<script>" not in page.render(run)
+
+
+def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
+    builder = failing(RunBuilder(), "no")
+    for at_ms in range(300):
+        builder.call(at_ms, 1)
+    run = store(builder)
+    assert main_reason(run) is None
+    assert unserved_tables(run)
