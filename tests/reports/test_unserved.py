@@ -13,6 +13,8 @@ from chaosctl.reports.ci import document, markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.unserved import main_reason, unserved_tables
+from chaosctl.runner.workloads.operation_log import outcome_of
+from chaosctl.runner.workloads.workload import Invocation
 from tests.analysis.metrics.run_builder import RunBuilder
 
 TROUBLED = """
@@ -182,3 +184,10 @@ def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
     run = store(builder)
     assert main_reason(run) is None
     assert unserved_tables(run)
+
+
+@pytest.mark.parametrize("timer", [5, None, "retry", {"option": [], "seconds": "long"}])
+def test_a_node_may_put_anything_into_the_key_timer(timer):
+    reply = {"type": "error", "code": 11, "timer": timer, "no_connection": True}
+    outcome = outcome_of(None, Invocation("write"), reply)
+    assert (outcome.type, outcome.timer, outcome.no_connection) == ("fail", None, True)
