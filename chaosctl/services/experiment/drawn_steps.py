@@ -20,7 +20,7 @@ from chaosctl.experiment.targets import TargetEntry
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay, Reset
-from chaosctl.faults.node_faults import Crash, Disk, Pause
+from chaosctl.faults.node_faults import Crash, Disk, Operator, Pause
 from chaosctl.faults.partition import Partition
 from chaosctl.node.pattern import majority
 from chaosctl.node.seeds import random_stream
@@ -125,7 +125,8 @@ def _candidates(
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
         if elects:
             others += cluster.faults_of_leader()
-            others += [step for step in of_plan if step.fault.is_failover()]
+        # Many published bugs need one of these, so they must not be as rare as the plan's other steps.
+        others += [step for step in of_plan if step.fault.is_failover() or isinstance(step.fault, Operator)]
     return of_plan, others
 
 

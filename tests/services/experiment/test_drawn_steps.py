@@ -10,7 +10,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.targets import target_names
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.link_faults import Delay
-from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
@@ -114,6 +114,13 @@ def test_every_node_is_isolated_while_others_restart():
 def test_steps_of_the_default_plan_hit_other_nodes_too():
     held = {fault.source for fault in drawn_faults(STORE) if isinstance(fault, Delay) and not fault.amount}
     assert held - {"n1"}
+
+
+def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
+    actions = 'actions = { compact = { post = "/compact" }, wipe = { post = "/wipe", leave_out = true } }'
+    drawn = [fault for fault in drawn_faults(STORE + actions) if isinstance(fault, Operator)]
+    assert {fault.command for fault in drawn} == {"compact"}
+    assert len({fault.target for fault in drawn}) > 1
 
 
 def test_replicas_get_faults_between_them_unless_their_service_is_left_out():
