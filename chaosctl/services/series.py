@@ -63,6 +63,7 @@ class Series:
     _tried: set[str] = field(default_factory=set)
     _started_s: float = field(init=False)
     _run_started_s: float = 0.0
+    _has_repeated_first: bool = False
     _overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
 
@@ -97,6 +98,10 @@ class Series:
         result.wall_s = self.now_s() - self._run_started_s
         if not self.sweep.results and run.plan.with_override:  # The run may have added a setting that all need.
             self.first_plan = run.plan
+        if self._must_repeat_first(run, result):
+            self._has_repeated_first = True
+            self.first_plan = replace(run.plan.again(), with_override=self.first_plan.with_override)
+            return result
         if run.interrupted:
             self.sweep.is_interrupted = True
         self.sweep.add(result.seed, result)
@@ -129,6 +134,12 @@ class Series:
                     shutil.rmtree(result.folder, ignore_errors=True)
             point_latest_at(Path(unknown.folder))
         return Path(unknown.folder)
+
+    def _must_repeat_first(self, run: RunResult, result: SeedResult) -> bool:
+        """Return whether a busy machine has spoilt the first run. No drawn run makes up for its steps."""
+        is_spoilt = result.verdict == "unknown" and bool(run.verdict.disturbance) and not result.is_suspected
+        is_first_try = not (self.sweep.results or self._has_repeated_first or run.interrupted)
+        return is_spoilt and is_first_try and self.used_s + result.wall_s <= self.time_s
 
     def _count_steps(self, run: RunResult) -> None:
         steps = steps_of(run.plan.experiment.faults)

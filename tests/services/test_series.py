@@ -124,7 +124,9 @@ class FakeRuns:
         self.now_s += steps_s + 10
         self.folders.append(Path("results/planted", f"run-{len(self.folders) + 1}"))
         copytree(self.real_run.folder, self.folders[-1])
+        disturbance, word = ("The machine was busy.", "unknown") if word == "busy" else ("", word)
         verdict = replace(self.real_run.verdict, verdict=Verdict(word), as_expected=word == "pass", why="Who knows.")
+        verdict = replace(verdict, disturbance=disturbance)
         info = replace(self.real_run.recording.info, load_end_ns=int(steps_s * 1e9))
         recording = copy(self.real_run.recording)
         recording.info = info
@@ -144,6 +146,15 @@ def run_for(real_run, monkeypatch):
         return chaosctl(f"run planted.toml --time {options}"), runs
 
     return run
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("verdicts", "count", "exit_code"), [(["busy"], 2, 0), (["busy", "busy"], 2, 4), (["unknown"], 1, 4)]
+)
+def test_a_first_run_that_a_busy_machine_spoilt_is_repeated_once(run_for, verdicts, count, exit_code):
+    result, _ = run_for("5m", *verdicts)
+    assert (result.stderr.count("run 1 begins"), result.exit_code) == (count, exit_code)
 
 
 @pytest.mark.processes

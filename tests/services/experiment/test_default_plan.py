@@ -4,7 +4,6 @@ The service is planted_service.py, which explains the bugs. It can act as a stor
 operations that the experiment lists decide the workload and the checks.
 """
 
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import step_rows, untested_notes
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import ends_as, skip_at_end
 
@@ -105,5 +105,6 @@ def test_a_correct_service_passes(tmp_path, kind):
 )
 def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, crashed):
     faults = plan_service(tmp_path, "store", "none", override).experiment.faults
-    assert [second.target for first, second in pairwise(faults) if first.at == second.at] == crashed
+    pairs = [step for step in steps_of(faults) if step.crash and step.fault.kind == "partition"]
+    assert [step.crash.target for step in pairs] == crashed
     assert sum(fault.name == "restart-in-partition" for fault in faults) == len(crashed)
