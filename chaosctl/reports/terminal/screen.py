@@ -35,7 +35,7 @@ from chaosctl.reports.refusals import refusals_note
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
-from chaosctl.reports.story import Story, story_of
+from chaosctl.reports.story import Story, failed_checks, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
     INDENT,
@@ -172,11 +172,16 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
         yield _Section(_Priority.FAULTS, tables, unless=_Priority.OUTLINE)
 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
-    for notes in (story.not_tried, problems):
-        yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
+    # What was not tried limits a pass. After a failed check, how that came about matters more.
+    is_explained = story.verdict == "fail" and bool(failed_checks(run))
+    yield _Section(
+        _Priority.MINOR if is_explained else _Priority.CAVEATS,
+        _sentence_versions(story.not_tried, width, MAX_NOTE_ROWS),
+    )
+    yield _Section(_Priority.CAVEATS, _sentence_versions(problems, width, MAX_NOTE_ROWS))
     yield from _metric_sections(story, width)
     if refusals := refusals_note(run.recording, only_notable=True):
-        yield _Section(_Priority.METRICS, _sentence_versions([refusals], width))
+        yield _Section(_Priority.MINOR if is_explained else _Priority.METRICS, _sentence_versions([refusals], width))
     if story.reproduce_command:
         yield _Section(_Priority.NEXT, [unwrapped_line(f"  Reproduce: {story.reproduce_command}")])
     if longer_command and story.verdict == "pass":
