@@ -102,7 +102,7 @@ def _why_final_reads_were_stale(run: StoredRun, verdict: VerdictDocument) -> Ite
     if not has_failed or "counter-current" in verdict.checks:
         return
     visibility = visibility_of(run.recording)
-    if not visibility.is_guess and visibility.lost - kept_somewhere(visibility):
+    if not visibility.is_guess and visibility.lost - kept_somewhere(visibility.lost, visibility.reads):
         return  # No node has the write any more, so no wait would bring it back.
 
     calls = calls_of(run.recording)

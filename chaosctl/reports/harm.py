@@ -94,7 +94,11 @@ def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
 def _where_lost(recording: Recording) -> str:
     """Return " on n3" if other nodes still have all these writes, so that the replicas have diverged."""
     visibility = visibility_of(recording)
-    if not visibility.lost or visibility.is_guess or visibility.lost - kept_somewhere(visibility):
+    if (
+        not visibility.lost
+        or visibility.is_guess
+        or visibility.lost - kept_somewhere(visibility.lost, visibility.reads)
+    ):
         return ""
     finals = (read for read in visibility.reads if read.call.invoked.final)
     nodes = {read.call.node for read in finals if not visibility.lost.isdisjoint(read.missed)}

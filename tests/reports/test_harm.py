@@ -75,6 +75,12 @@ def test_lost_writes_come_before_the_stale_read(judged):
     assert '<div class="harm">\n    <dt>lost-writes</dt>' in page.render(run)
 
 
+@pytest.mark.parametrize(("written_ms", "sentence"), [(FINAL_MS - 100, None), (5000, "write is lost on n2.")])
+def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, written_ms, sentence):
+    run = judged(history(service(), f"100 n1 w1; {written_ms} n1 w2; end n1 r2; end n2 r1"))
+    assert (sentence in reasons(run)) if sentence else ("lost" not in reasons(run))
+
+
 def test_a_message_that_came_twice_is_the_first_metric(judged):
     builder = service("queue").call(100, 5, f="enqueue", value=1)
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:

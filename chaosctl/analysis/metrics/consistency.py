@@ -56,7 +56,7 @@ class LostWrites:
     then 2, and both are acknowledged. A read that begins afterwards and returns 1 is *stale*, and *misses* the write of
     2. A write to a register is lost in any of these cases:
 
-    - A final read misses it.
+    - A final read misses it. If another node has the write, that read must have come at least 1 s after it.
     - Every node misses it after a crash, and no read returns it again.
     - Its node reports the event `discarded` for it, and no final read returns it.
 

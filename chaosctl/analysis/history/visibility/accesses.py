@@ -204,11 +204,15 @@ def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:
     return vanished
 
 
-def kept_somewhere(visibility: Visibility) -> set[Write]:
-    """Return the lost writes that the final read of some node still returns."""
-    finals = (read for read in visibility.reads if read.call.invoked.final)
-    kept = {(read.key, value) for read in finals for value in hashable_set(read.values)}
-    return {write for write in visibility.lost if (write.key, write.value) in kept}
+def kept_somewhere(writes: set[Write], reads: list[Read]) -> set[Write]:
+    """Return those of these writes that the final read of one node misses, and that of another does not."""
+    finals: defaultdict[str, list[Read]] = defaultdict(list)
+    for read in reads:
+        if read.call.invoked.final:
+            finals[read.key].append(read)
+    missed = {read: set(read.missed) for of_key in finals.values() for read in of_key}
+    missed_at_end = set().union(*missed.values())
+    return {write for write in writes & missed_at_end if any(write not in missed[read] for read in finals[write.key])}
 
 
 def first_seen_lost(visibility: Visibility) -> dict[Write, Read]:
@@ -219,7 +223,7 @@ def first_seen_lost(visibility: Visibility) -> dict[Write, Read]:
     """
     if visibility.is_guess or not visibility.lost:
         return {}
-    kept = kept_somewhere(visibility)
+    kept = kept_somewhere(visibility.lost, visibility.reads)
     first_misses = {write: reads[0] for write, reads in vanished_writes(visibility.reads).items() if write not in kept}
     for node in {read.call.node for read in visibility.reads} if kept else ():
         for write, reads in vanished_writes([read for read in visibility.reads if read.call.node == node]).items():

@@ -37,12 +37,16 @@ from chaosctl.analysis.history.visibility.accesses import (
     count_acknowledged_before,
     hashable,
     hashable_set,
+    kept_somewhere,
     missed_by_final_reads,
     rolled_back_writes,
     split_transactions,
     vanished_writes,
 )
-from chaosctl.support.units import END_OF_TIME
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
+
+MAX_REPLICATION_LAG_NS = NS_PER_S
+"""The final reads follow the last writes at once, so a replica that is behind by less has not lost them."""
 
 
 def compare_key_value(recording: Recording) -> Visibility:
@@ -86,7 +90,15 @@ def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]
     # lost or overwritten, so the count is then not exact.
     vanished = vanished_writes(reads)
     lost = missed_by_final_reads(reads) | rolled_back_writes(recording, vanished, reads)
-    return Visibility(writes, reads, lost, is_exact=vanished.keys() <= lost)
+    late = _still_on_their_way(lost, reads)
+    return Visibility(writes, reads, lost - late, is_exact=vanished.keys() <= lost and not late)
+
+
+def _still_on_their_way(missed: set[Write], reads: list[Read]) -> set[Write]:
+    """Return the writes that some node has at the end, and that only came too late for the final reads of others."""
+    kept = kept_somewhere(missed, reads)
+    last_miss_ns = {write: read.call.invoked.time for read in reads for write in read.missed if write in kept}
+    return {write for write in kept if last_miss_ns[write] - write.call.ended_ns < MAX_REPLICATION_LAG_NS}
 
 
 def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
