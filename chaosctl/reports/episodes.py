@@ -161,7 +161,9 @@ def episodes_of(run: StoredRun) -> Episodes | None:
             details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
     for lines in details.values():
         if rest := lines[MAX_DETAILS:]:
-            lines[MAX_DETAILS:] = [Detail(rest[0].time_ns, f"{len(rest)} more facts, which `chaosctl report --all` lists")]
+            lines[MAX_DETAILS:] = [
+                Detail(rest[0].time_ns, f"{len(rest)} more facts, which `chaosctl report --all` lists")
+            ]
     lost_ns: defaultdict[int, list[int]] = defaultdict(list)
     for time_ns in _lost_times_ns(run):
         lost_ns[bisect_right(starts_ns, time_ns)].append(time_ns)

@@ -39,6 +39,7 @@ from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT
+from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.trials import has_warmed_up
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
@@ -52,6 +53,7 @@ from chaosctl.analysis.verdict.overload import OVERLOADED, why_still_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 
 MIN_TRIES = 10
@@ -127,7 +129,9 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
     if machine_may_explain and (busy_text := describe_busy_machine(recording)):
         machine_gaps.append(CoverageGap(BUSY_MACHINE, busy_text))
 
-    failed_commands = dict.fromkeys(event.why for event in events_of(recording, CommandFailed))
+    failed_commands = dict.fromkeys(
+        event.why for event in events_of(recording, CommandFailed) if not _may_fail(event, recording)
+    )
     return [
         *_gaps(SIMULATION_LIMIT, (f"{event.why}." for event in events_of(recording, LimitReached))),
         *_gaps("own-bug", _describe_bugs_in_chaosctl(recording)),
@@ -143,6 +147,14 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
 def was_stopped(recording: Recording) -> bool:
     """Return whether a run ended early for a reason outside the experiment, such as Ctrl-C or `kill -9`."""
     return not recording.complete and not events_of(recording, LimitReached)
+
+
+def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
+    """Return whether chaosctl has drawn this action together with a partition, in which it need not succeed."""
+    return recording.info.has_drawn_faults and any(
+        isinstance(step.faults[0].row.fault, Partition) and step.faults[0].start_ns <= failure.time <= step.end.time
+        for step in recorded_steps(recording)
+    )
 
 
 def _delays_may_explain_gaps(recording: Recording) -> bool:

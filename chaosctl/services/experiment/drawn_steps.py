@@ -37,7 +37,7 @@ from chaosctl.services.experiment.default_plan import (
     schedule,
     unscheduled_plan,
 )
-from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
 
 QUICK_S = Range(0.02, 0.4)
 """A node that is down for this long is back before the others miss it."""
@@ -123,6 +123,7 @@ def _candidates(
     elif len(nodes) > 1:
         cluster = _Replicas(nodes, random, is_alone=True)
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
+        others += cluster.actions_in_partitions(_actions_without_restart(of_plan, system))
         if elects:
             others += cluster.faults_of_leader()
         # Many published bugs need one of these, so they must not be as rare as the plan's other steps.
@@ -173,6 +174,16 @@ class _Replicas:
             cut = Partition(shape="link", source=first, dest=second)
             restart = self._restart("restart-in-partition", [*rest])
             yield _step("partition-for-restart", cut, self._noticed_s(), during=restart)
+
+    def actions_in_partitions(self, actions: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
+        """Yield each action at a node that has just been cut off, and beside one, which then misses a compaction."""
+        for action in actions:
+            target = action.fault.target
+            neighbour = "follower" if target == "leader" else next(node for node in self.nodes if node != target)
+            for isolated in (target, neighbour):
+                partition = Partition(shape="isolate", target=isolated)
+                during = action._replace(name=f"{action.name}-in-partition")
+                yield _step("partition-for-action", partition, self._noticed_s(), during=during)
 
     def power_cuts(self, plan: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
         """Yield the plan's power cuts, also the one before the syncs, for only some of the nodes."""
@@ -228,6 +239,15 @@ class _Replicas:
 
     def _absence_s(self) -> float:
         return (LAG_S if self.random.random() < LAG_SHARE else NOTICED_S).draw(self.random)
+
+
+def _actions_without_restart(plan: Sequence[UnscheduledFault], system: ServiceSystem) -> list[UnscheduledFault]:
+    """Return the plan's single actions, except upgrades: a correct node may refuse to start without its peers."""
+    upgrades = {
+        name for service in system.services.values() for name, action in service.actions.items() if action.start
+    }
+    actions = (step for step in plan if not step.during)
+    return [step for step in actions if isinstance(step.fault, Operator) and step.fault.command not in upgrades]
 
 
 def _restart_behind_link(plan: Sequence[UnscheduledFault], random: Random) -> Iterator[UnscheduledFault]:

@@ -8,6 +8,10 @@ crash forms a *pair* with the fault before it, if both have the same `at` and th
     disk error + crash    The crash comes after writes have met the error, and before a later sync saves them.
     delay + crash         The crash comes after the last writes, and before their replication.
     operator + crash      The crash comes after an administrator's action, and before the next write.
+
+An action may be the second fault too:
+
+    partition + operator  The action begins before the nodes have noticed the partition.
 """
 
 from collections.abc import Sequence
@@ -24,12 +28,12 @@ class Step(NamedTuple):
     """What happens between two recoveries. Each of its faults has a name."""
 
     fault: FaultTable
-    crash: Crash | None = None
-    """The second fault of a pair."""
+    second: Crash | Operator | None = None
+    """The other fault of a pair."""
 
     @property
     def faults(self) -> list[FaultTable]:
-        return [self.fault, self.crash] if self.crash else [self.fault]
+        return [self.fault, self.second] if self.second else [self.fault]
 
     @property
     def name(self) -> str:
@@ -38,7 +42,7 @@ class Step(NamedTuple):
 
     @property
     def holds_syncs(self) -> bool:
-        return isinstance(self.fault, Disk) and self.fault.mode == "slow" and self.crash is not None
+        return isinstance(self.fault, Disk) and self.fault.mode == "slow" and self.second is not None
 
 
 def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
@@ -46,16 +50,21 @@ def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
     steps: list[Step] = []
     for fault, name in zip(faults, fault_names(faults), strict=True):
         named = fault.model_copy(update={"name": name})
-        if steps and not steps[-1].crash and isinstance(named, Crash) and _form_pair(steps[-1].fault, named):
+        if (
+            steps
+            and not steps[-1].second
+            and isinstance(named, Crash | Operator)
+            and _form_pair(steps[-1].fault, named)
+        ):
             steps[-1] = Step(steps[-1].fault, named)
         else:
             steps.append(Step(named))
     return steps
 
 
-def _form_pair(first: FaultTable, crash: Crash) -> bool:
-    if first.at != crash.at or first.when or crash.when or not first.length():
+def _form_pair(first: FaultTable, second: Crash | Operator) -> bool:
+    if first.at != second.at or first.when or second.when or not first.length():
         return False
     if isinstance(first, Partition):
-        return not (first.is_failover() or crash.is_failover())
-    return isinstance(first, Delay | Disk | Operator)
+        return not (first.is_failover() or second.is_failover())
+    return isinstance(second, Crash) and isinstance(first, Delay | Disk | Operator)

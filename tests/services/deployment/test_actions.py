@@ -158,3 +158,16 @@ system = {{ nodes = 1, service.kind = "etcd" }}
 def test_a_missing_program_of_an_action_is_named_before_the_run(key):
     with pytest.raises(BadInput, match=rf"system.service.actions.step.{key}: no such program: no-such-tool"):
         plan(f'step.{key} = ["no-such-tool"]', "")
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(("is_drawn", "is_doubted"), [("true", False), ("false", True)])
+def test_an_action_may_fail_only_in_a_partition_that_chaosctl_has_drawn(is_drawn, is_doubted):
+    partition = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "300ms" }'
+    faults = f"""faults=[{partition}, {operator("refused", 'at = "1s"')}]"""
+    whole = plan('refused = { post = "/fail" }', 'duration = "2s"\nstepwise = true\nfaults = []')
+    whole = whole.with_override("system.nodes=2", faults, f"generated.drawn_faults={is_drawn}")
+    finished = run_one(whole, Path("results"), simulate=False)
+    cut, action = Phases.of(finished.recording).faults
+    assert cut.start_ns <= action.start_ns < cut.end_ns
+    assert any("refused" in reason for reason in finished.verdict.reasons) == is_doubted

@@ -105,6 +105,6 @@ def test_a_correct_service_passes(tmp_path, kind):
 )
 def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, crashed):
     faults = plan_service(tmp_path, "store", "none", override).experiment.faults
-    pairs = [step for step in steps_of(faults) if step.crash and step.fault.kind == "partition"]
-    assert [step.crash.target for step in pairs] == crashed
+    pairs = [step for step in steps_of(faults) if step.second and step.fault.kind == "partition"]
+    assert [step.second.target for step in pairs] == crashed
     assert sum(fault.name == "restart-in-partition" for fault in faults) == len(crashed)
