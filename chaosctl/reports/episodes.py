@@ -44,6 +44,8 @@ from chaosctl.support.units import NS_PER_S
 MAX_EPISODES = 100
 """A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
 
+MIN_FOLDED = 6
+
 MAX_DETAILS = 40
 """Facts of one episode."""
 
@@ -117,6 +119,12 @@ class Episodes(NamedTuple):
         """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
         first_loss = next((episode for episode in self.shown if episode.lost_count), None)
         return [each for each in self.shown if each.is_blamed or each is first_loss or len(self.shown) == 1]
+
+    @property
+    def folded(self) -> list[Episode]:
+        """The first ones, if so many come before those that matter that a page would hide these below its fold."""
+        count = self.shown.index(self.opened[0]) - 1 if self.opened else 0
+        return self.shown[:count] if count >= MIN_FOLDED else []
 
     def times_ns(self) -> list[int]:
         """Return the times of all details, those of the opened episodes first."""

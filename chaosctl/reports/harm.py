@@ -14,6 +14,8 @@ from statistics import median
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.event_types.runner import Exited
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
@@ -69,9 +71,14 @@ def first_loss(run: StoredRun) -> Loss | None:
 
 
 def fault_to_blame(run: StoredRun, check: CheckResult) -> FaultPeriod | None:
-    """Return the fault behind the worst harm: that of the first lost write, or else the one that this check blames."""
-    loss = first_loss(run)
-    return loss.fault if loss else blamed_fault(check, run.recording)
+    """Return the fault behind the worst harm: the first lost write, or else what this check has found."""
+    recording = run.recording
+    if loss := first_loss(run):
+        return loss.fault
+    if check.counts.get("exits"):
+        exits_ns = (event.time for event in events_of(recording, Exited) if not event.expected)
+        return last_fault_before(next(exits_ns, 0), recording)
+    return blamed_fault(check, recording)
 
 
 def doubled_count(run: StoredRun) -> int:

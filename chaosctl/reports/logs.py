@@ -75,6 +75,8 @@ class Quote(NamedTuple):
     line: LogLine
     text: str
     times: int
+    position: int
+    """Orders the lines that have arrived together."""
 
     @property
     def time(self) -> str:
@@ -106,7 +108,7 @@ class Quotes(NamedTuple):
         return f"Logged {self.period}{part}{' (a full log dropped some)' if self.is_thinned else ''}:"
 
     def in_order(self, limit: int = MAX_QUOTES) -> list[Quote]:
-        return sorted(self.ranked[:limit], key=lambda quote: quote.line.time)
+        return sorted(self.ranked[:limit], key=lambda quote: (quote.line.time, quote.position))
 
 
 class LogRow(NamedTuple):
@@ -167,6 +169,8 @@ def _marks(recording: Recording, window: "_Window | None") -> Iterator[LogRow]:
     for fault in phases.faults:
         name = printable(fault.row.name)
         yield LogRow(fault.start_ns, "", f"{name} starts: {describe_fault(fault.row, recording.info.nodes)}", "fault")
+        if fault.row.resume_ns < fault.end_ns:
+            yield LogRow(fault.row.resume_ns, "", f"{name}: the nodes resume, but are still isolated", "fault")
         if fault.start_ns < fault.end_ns < phases.end_ns:
             yield LogRow(fault.end_ns, "", f"{name} ends", "fault")
     if window and window.violation_ns is not None:
@@ -325,7 +329,8 @@ def _choose_quotes(logs: _Logs, window: _Window) -> Quotes | None:
         while equals and len(quotes) < MAX_QUOTES:
             lines = max(equals, key=lambda each: min((abs(each[0].time - one.line.time) for one in quotes), default=0))
             equals.remove(lines)
-            quotes.append(Quote(lines[0], printable(_message_of(lines[0].text), MAX_QUOTE_CHARS), len(lines)))
+            text = printable(_message_of(lines[0].text), MAX_QUOTE_CHARS)
+            quotes.append(Quote(lines[0], text, len(lines), list(messages.values()).index(lines)))
     return Quotes(window.period, quotes, len(messages), is_thinned) if quotes else None
 
 
@@ -340,5 +345,5 @@ def _message_of(text: str) -> str:
         return " ".join([str(fields[key]), *others])
     stamp = TIMESTAMP.search(text)
     if stamp and stamp.start() <= MAX_TIMESTAMP_COLUMN and stamp.end() < len(text):
-        text = text[: stamp.start()] + text[stamp.end() :]
+        text = f"{text[: stamp.start()].rstrip()} {text[stamp.end() :]}"
     return text.strip()

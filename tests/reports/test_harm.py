@@ -30,10 +30,10 @@ def service(workload="key-value", **info):
 
 @pytest.fixture
 def judged(store):
-    def judge_and_store(builder):
+    def judge_and_store(builder, *more_checks):
         recording = builder.recording
         recording.faults.sort(key=lambda row: row.time)
-        checks = promised_checks(recording.info.workload, recording.info.promises)
+        checks = [*promised_checks(recording.info.workload, recording.info.promises), *more_checks]
         verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
         return store(builder, msgspec.to_builtins(verdict))
 
@@ -170,3 +170,16 @@ def test_a_pass_tells_of_latency_that_stays_high(judged, is_slow, sentence):
     run = judged(with_faults(builder))
     assert run.verdict.verdict == "pass"
     assert (sentence in reasons(run)) if sentence else ("latency" not in reasons(run))
+
+
+def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(judged):
+    builder = service("echo", is_stepwise=True).call(100, 5, f="echo", value="a")
+    for number in range(1, 11):
+        builder.fault(1000 * number, 1000 * number + 200, "crash", name=f"crash-{number}", targets=list(NODES))
+        builder.event(1000 * number + 500, "", "step_ended", "runner", fault=f"crash-{number}", has_recovered=True)
+    for node in NODES:
+        builder.event(10_300, node, "exited", "runner", status=2, expected=False, was_starting=True, incarnation=10)
+    run = judged(builder, "progress")
+    assert "n2 exited too. The last fault was crash-10." in reasons(run)
+    assert story_of(run).blamed_step == "crash-10"
+    assert "8 earlier faults" in page.render(run)

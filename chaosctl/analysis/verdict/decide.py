@@ -133,6 +133,8 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
                 checks[name] = _doubt_pass_if_disturbed(checks[name], recording)
             if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
                 checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
+    if any(check.counts.get("exits") and check.result is Verdict.FAIL for check in checks.values()):
+        return checks  # More time would not bring back a node that has exited.
     enough_for_all_s = time_needed_s(checks.values())
     return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
 

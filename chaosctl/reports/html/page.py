@@ -33,7 +33,7 @@ from chaosctl.reports.outline import outline_of
 from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.steps import step_headings
-from chaosctl.reports.story import Story, story_of
+from chaosctl.reports.story import Story, failed_checks, story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
@@ -107,7 +107,7 @@ def _run_page(run: StoredRun) -> str:
         run=run,
         story=story,
         highlights=_highlights(run, story) if has_true_times else [],
-        sides=side_highlights(run),
+        sides=[] if episodes and failed_checks(run) else side_highlights(run),  # They would outshine the failure.
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
         diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
         episodes=episodes,

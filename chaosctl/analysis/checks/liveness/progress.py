@@ -31,8 +31,10 @@ from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.refusals import lasting_refusals
 from chaosctl.analysis.verdict.advice import error_text, too_few_answers
+from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.errors import USER_ERROR_PREFIX
+from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_SHOWN_EXITS = 6
@@ -121,6 +123,10 @@ def _find_failed_exit(recording: Recording) -> CheckResult | None:
         return None
     first, *others = exits[:MAX_SHOWN_EXITS]
     why = f"{_exit_evidence(first).text}."
+    if also := sorted({event.node for event in exits} - {first.node}):
+        why += f" {abbreviate(also)} exited too."
+    if recording.info.is_stepwise and (fault := last_fault_before(first.time, recording)):
+        why += f" The last fault was {fault.row.name}."
     restart_may_help = not first.was_starting and not first.error.startswith(USER_ERROR_PREFIX)
     if restart_may_help:
         why += ' If nodes may exit, set system.on_exit = "restart".'
