@@ -59,7 +59,7 @@ PLAN_SHARE = 0.3
 """The share of steps that come from the default plan, if the system also has replicas."""
 
 REPEAT_SHARE = 0.3
-"""The chance that a step with a crash is followed by one of the same kind. That hits the leader that was just elected,
+"""The chance that a crash or a pair is followed by a step of the same kind. That hits the leader that was just elected,
 or shows what the first recovery has damaged."""
 
 
@@ -79,7 +79,9 @@ def draw_steps(
     while not steps or FIRST_FAULT_AT_S + sum(step.step_length_s + GAP_S for step in steps) < length_s / stretch:
         of_plan, others = _candidates(experiment, random, elects=elects)
         others = [step for step in others if not step.is_among(left_out)]
-        repetitions = [step for step in (*of_plan, *others) if step.crashes and step.name == previous_name]
+        repetitions = [
+            step for step in (*of_plan, *others) if (step.crashes or step.during) and step.name == previous_name
+        ]
         takeovers = [step for step in of_plan if step.fault.is_failover()]
         if takeovers and not steps:  # The run measures the first takeover, and fits its later faults to it.
             choices = takeovers
@@ -123,11 +125,12 @@ def _candidates(
     elif len(nodes) > 1:
         cluster = _Replicas(nodes, random, is_alone=True)
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
-        others += cluster.actions_in_partitions(_actions_without_restart(of_plan, system))
         if elects:
             others += cluster.faults_of_leader()
         # Many published bugs need one of these, so they must not be as rare as the plan's other steps.
-        others += [step for step in of_plan if step.fault.is_failover() or isinstance(step.fault, Operator)]
+        actions = _actions_without_restart(of_plan, system)
+        others += [step for step in of_plan if step.fault.is_failover()]
+        others += [*actions, *cluster.actions_in_partitions(actions)]
     return of_plan, others
 
 
@@ -180,10 +183,10 @@ class _Replicas:
         for action in actions:
             target = action.fault.target
             neighbour = "follower" if target == "leader" else next(node for node in self.nodes if node != target)
-            for isolated in (target, neighbour):
+            for side, isolated in (("target", target), ("neighbour", neighbour)):
                 partition = Partition(shape="isolate", target=isolated)
                 during = action._replace(name=f"{action.name}-in-partition")
-                yield _step("partition-for-action", partition, self._noticed_s(), during=during)
+                yield _step(f"isolate-{side}-of-{action.name}", partition, self._noticed_s(), during=during)
 
     def power_cuts(self, plan: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
         """Yield the plan's power cuts, also the one before the syncs, for only some of the nodes."""
