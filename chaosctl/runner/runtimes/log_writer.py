@@ -10,6 +10,7 @@ takes each kind of line once per second, and counts the rest.
 
 import fcntl
 import os
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -48,8 +49,9 @@ class LogWriter:
 
     async def copy(self, descriptor: int) -> None:
         """Append the data of a pipe, with secrets masked, until its end or until cancelled."""
-        with suppress(AttributeError, OSError):  # Only Linux can do this.
-            fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, LOG_PIPE_BYTES)
+        if sys.platform == "linux":
+            with suppress(OSError):
+                fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, LOG_PIPE_BYTES)
         mask = LogMask()
         with self._path.open("ab", buffering=0) as log, self._path.with_name(TIMES_FILE).open("ab", 0) as times:
             try:
