@@ -108,3 +108,12 @@ def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, cras
     pairs = [step for step in steps_of(faults) if step.second and step.fault.kind == "partition"]
     assert [step.second.target for step in pairs] == crashed
     assert sum(fault.name == "restart-in-partition" for fault in faults) == len(crashed)
+
+
+@pytest.mark.thorough
+def test_a_lock_is_released_after_a_crash_behind_held_messages(tmp_path):
+    hold = '{ kind = "delay", from = "n1", to = "n2", at = "500ms", duration = "100ms" }'
+    crash = '{ kind = "crash", target = "n1", at = "500ms", duration = "100ms" }'
+    settings = ("system.nodes=2", "stepwise=true", "duration=700ms", "grace=0s", "workload.rate=30")
+    verdict = run_service(tmp_path, "lock", "none", f"faults=[{hold}, {crash}]", *settings).verdict
+    assert verdict.checks["progress"].result != "fail", verdict.why
