@@ -45,6 +45,7 @@ MAX_EPISODES = 100
 """A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
 
 MIN_FOLDED = 6
+"""Fewer episodes take too little room to be worth a click."""
 
 MAX_DETAILS = 40
 """Facts of one episode."""

@@ -11,19 +11,23 @@ And a run can pass every check although the system is worse off than before:
 
 from collections.abc import Iterator, Sequence
 from statistics import median
-from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.event_types.runner import Exited
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import first_seen_lost, kept_somewhere
+from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.blame import blamed_fault, describe_blamed, last_fault_before
+from chaosctl.analysis.verdict.blame import (
+    Loss,
+    blamed_fault,
+    describe_blamed,
+    earliest_loss,
+    first_exit_ns,
+    last_fault_before,
+)
 from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.formatting import format_rounded, join_nonempty
 from chaosctl.reports.summary import overall_value
@@ -46,28 +50,10 @@ LAST_SHARE = 0.2
 """The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
 
 
-class Loss(NamedTuple):
-    """The first write that reads showed to be lost."""
-
-    write: Call
-    seen_ns: int
-    """When a read first missed it for good."""
-    fault: FaultPeriod | None
-    """The last one that began before that."""
-
-
 def first_loss(run: StoredRun) -> Loss | None:
     """Return the loss that the report of a failed run is about, unless only the final reads show its losses."""
-    recording = run.recording
     checks = run.verdict.checks.values() if run.verdict else ()
-    if not any(check.result == "fail" for check in checks):
-        return None
-    reads = first_seen_lost(visibility_of(recording))
-    seen = [(read.call.ended_ns, write.call) for write, read in reads.items() if not read.call.invoked.final]
-    if not seen:
-        return None
-    seen_ns, write = min(seen, key=lambda each: (each[0], each[1].ended_ns))
-    return Loss(write, seen_ns, last_fault_before(seen_ns, recording))
+    return earliest_loss(run.recording) if any(check.result == "fail" for check in checks) else None
 
 
 def fault_to_blame(run: StoredRun, check: CheckResult) -> FaultPeriod | None:
@@ -76,8 +62,7 @@ def fault_to_blame(run: StoredRun, check: CheckResult) -> FaultPeriod | None:
     if loss := first_loss(run):
         return loss.fault
     if check.counts.get("exits"):
-        exits_ns = (event.time for event in events_of(recording, Exited) if not event.expected)
-        return last_fault_before(next(exits_ns, 0), recording)
+        return last_fault_before(first_exit_ns(recording) or 0, recording)
     return blamed_fault(check, recording)
 
 

@@ -19,14 +19,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.history.effects import final_reading
-from chaosctl.analysis.history.event_types.runner import Exited
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, Verdict
 from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, has_timed_logs, read_node_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, last_fault_before
+from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.harm import fault_to_blame, first_loss
@@ -216,7 +214,7 @@ def _window_of(run: StoredRun) -> _Window | None:
 def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
     """Return when the violation was seen. None for an outage, the effects of an application, or a final read."""
     if check.counts.get("exits"):
-        return next((event.time for event in events_of(recording, Exited) if not event.expected), None)
+        return first_exit_ns(recording)
     if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
         return None
     return damage_seen_ns(check, recording)

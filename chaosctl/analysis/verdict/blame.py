@@ -10,15 +10,16 @@ If the run does not show when the damage appeared, no fault is blamed.
 """
 
 from contextlib import suppress
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.effects import EffectsVanished, final_reading, final_traces
-from chaosctl.analysis.history.event_types.runner import StepEnded
+from chaosctl.analysis.history.event_types.runner import Exited, StepEnded
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import first_request
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import first_seen_lost
@@ -103,7 +104,9 @@ def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod 
 def damage_seen_ns(result: CheckResult, recording: Recording) -> int | None:
     """Return when the damage that a check has found was first seen, or None if only final reads show it."""
     cited_ns = _cited_answer_ns(result, recording)
-    return _first_missing_read_ns(recording) if cited_ns is None else cited_ns
+    if cited_ns is None and (loss := earliest_loss(recording)):
+        return loss.seen_ns
+    return cited_ns
 
 
 def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
@@ -117,7 +120,27 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
     return None
 
 
-def _first_missing_read_ns(recording: Recording) -> int | None:
-    """Return when a read first showed that a write is lost, unless that was a final read."""
-    reads = first_seen_lost(visibility_of(recording)).values()
-    return min((read.call.ended_ns for read in reads if not read.call.invoked.final), default=None)
+class Loss(NamedTuple):
+    """The first write that reads showed to be lost."""
+
+    write: Call
+    seen_ns: int
+    """When a read first missed it for good."""
+    fault: FaultPeriod | None
+    """The last one that began before that."""
+
+
+@cached_per_recording
+def earliest_loss(recording: Recording) -> Loss | None:
+    """Return the loss that was seen first. Final reads do not count, because they come after all faults."""
+    reads = first_seen_lost(visibility_of(recording))
+    seen = [(read.call.ended_ns, write.call) for write, read in reads.items() if not read.call.invoked.final]
+    if not seen:
+        return None
+    seen_ns, write = min(seen, key=lambda each: (each[0], each[1].ended_ns))
+    return Loss(write, seen_ns, last_fault_before(seen_ns, recording))
+
+
+def first_exit_ns(recording: Recording) -> int | None:
+    """Return when a node first exited on its own, without a fault that allows it."""
+    return next((event.time for event in events_of(recording, Exited) if not event.expected), None)

@@ -174,10 +174,8 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
     # What was not tried limits a pass. After a failed check, how that came about matters more.
     is_explained = story.verdict == "fail" and bool(failed_checks(run))
-    yield _Section(
-        _Priority.MINOR if is_explained else _Priority.CAVEATS,
-        _sentence_versions(story.not_tried, width, MAX_NOTE_ROWS),
-    )
+    not_tried_priority = _Priority.MINOR if is_explained else _Priority.CAVEATS
+    yield _Section(not_tried_priority, _sentence_versions(story.not_tried, width, MAX_NOTE_ROWS))
     yield _Section(_Priority.CAVEATS, _sentence_versions(problems, width, MAX_NOTE_ROWS))
     yield from _metric_sections(story, width)
     if refusals := refusals_note(run.recording, only_notable=True):

@@ -12,7 +12,7 @@ import tempfile
 from contextlib import suppress
 
 from chaosctl.support.masking import expand, mask_bytes
-from chaosctl.support.process_tree import signal_group
+from chaosctl.support.process_tree import finish_command
 
 MAX_OUTPUT_CHARS = 200
 """How much of a failed command's output is quoted."""
@@ -39,13 +39,7 @@ def _run(command: list[str], timeout_s: float) -> None:
         except OSError as error:
             _report(command, f"cannot start: {error.strerror}")
             return
-        try:
-            status = process.wait(timeout_s)
-            problem = f"ended with status {status}" if status else ""
-        except subprocess.TimeoutExpired:
-            problem = f"did not end within {timeout_s:g} s"
-        signal_group(process.pid, signal.SIGKILL)
-        process.wait()
+        problem = finish_command(process, timeout_s)
         if problem:
             output.seek(0)
             text = " ".join(mask_bytes(output.read()).decode(errors="replace").split())

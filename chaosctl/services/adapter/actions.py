@@ -3,7 +3,6 @@
 The runner decides when an action is overdue, and does an upgrade by itself (deployment/actions.py).
 """
 
-import signal
 import subprocess
 import sys
 import threading
@@ -19,7 +18,7 @@ from chaosctl.services.adapter.guard import Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, folder_and_variables
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.masking import expand, mask, mask_bytes
-from chaosctl.support.process_tree import signal_group
+from chaosctl.support.process_tree import finish_command
 
 MAX_KEPT_BYTES = 64 * 1024
 """The end of a command's output that goes into the node's log."""
@@ -71,13 +70,7 @@ class Actions(msgspec.Struct, frozen=True):
         tail = bytearray()
         reader = threading.Thread(target=_keep_tail, args=(cast("BufferedReader", process.stdout), tail), daemon=True)
         reader.start()
-        try:
-            status = process.wait(timeout_s)
-            problem = f"ended with status {status}" if status else ""
-        except subprocess.TimeoutExpired:
-            problem = f"did not end within {timeout_s:g} s"
-        signal_group(process.pid, signal.SIGKILL)
-        process.wait()
+        problem = finish_command(process, timeout_s)
         reader.join(MAX_DRAIN_S)
 
         output = mask_bytes(bytes(tail)).decode(errors="replace")
