@@ -55,7 +55,7 @@ RunTime = Annotated[
     typer.Option(
         "--time",
         metavar="TIME",
-        help="Then go on with random faults until a run fails or this time is used, for example 10m. For services.",
+        help="After a service's first run, go on with random faults for this long, such as 10m. Stops at a failure.",
     ),
 ]
 

@@ -2,7 +2,7 @@
 
 A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst harm:
 
-    At least 19 acknowledged writes are lost. n1 acknowledged the first during isolate-n1.
+    At least 19 acknowledged writes are lost. n1 acknowledged the first of them during isolate-n1.
 
 And a run can pass every check although the system is worse off than before:
 
@@ -101,7 +101,7 @@ def _when_lost(run: StoredRun) -> str:
     loss = first_loss(run)
     if loss is None or not Phases.of(run.recording).faults:
         return ""
-    one = "it" if len(visibility_of(run.recording).lost) == 1 else "the first"
+    one = "it" if len(visibility_of(run.recording).lost) == 1 else "the first of them"
     if loss.fault is None:
         return f"Reads missed {one} before any fault."
     if loss.write.outcome == "ok" and loss.fault.start_ns <= loss.write.ended_ns < loss.fault.end_ns:

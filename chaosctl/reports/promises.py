@@ -28,6 +28,8 @@ from chaosctl.support.units import END_OF_TIME
 PROMISES_OF_CHECKS = ("at-least-once", "stale-leader", "no-failover", "eventual", "cache")
 """The promises that change the checks, those first that allow the least."""
 
+OWN_FAULTS_STAY = "A promise removes faults only from the default plan."
+
 
 def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     """Return the sentence that advises a promise for a failed run, or "" if none has passed its test."""
@@ -44,7 +46,7 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     value = json.dumps([*info.promises, promise] if info.promises else promise)
     advice = f"If {PROMISES[promise].allows}, write promise = {value} in [expect]"
     removes_own_fault = promise not in PROMISES_OF_CHECKS and not info.has_chosen_faults
-    return f"{advice}, and remove that fault." if removes_own_fault else f"{advice}."
+    return f"{advice}, and remove that fault. {OWN_FAULTS_STAY}" if removes_own_fault else f"{advice}."
 
 
 def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:

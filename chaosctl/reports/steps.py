@@ -200,7 +200,10 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         yield f"Not checked: {name}. {why}"
     if lengthened := events_of(recording, FaultLengthened):
         takeover_s, length_s = lengthened[-1].takeover_ns / NS_PER_S, lengthened[-1].length_ns / NS_PER_S
-        yield f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s."
+        yield (
+            f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s, "
+            "long enough to be noticed."
+        )
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for name, why in ineffective_faults(recording).items():
         faults_by_reason[why].append(name)

@@ -103,7 +103,7 @@ def story_of(run: StoredRun, report_options: Sequence[str] = ("--html",)) -> Sto
     return Story(
         verdict="broken" if verdict is None else NO_CHECK_FAILED if _is_fixed(run) else verdict.verdict,
         name=printable(run.recording.info.experiment),
-        expectation="interrupted" if run.recording.is_interrupted else _expectation(run),
+        expectation="interrupted" if run.recording.is_interrupted else _expectation(verdict),
         is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
@@ -141,13 +141,10 @@ def _is_fixed(run: StoredRun) -> bool:
     return bool(verdict.checks) and not has_doubts
 
 
-def _expectation(run: StoredRun) -> str:
+def _expectation(verdict: VerdictDocument | None) -> str:
     """Return how the verdict compares with what the experiment expects."""
-    verdict = run.verdict
     if verdict is None:
         return "not finished"
-    if _is_fixed(run):
-        return "the file expects one to"
     if verdict.as_expected:
         return as_expected_note(verdict.verdict)
     # The verdict can be the expected one and still be wrong: the run failed, but not in the checks that must fail.
