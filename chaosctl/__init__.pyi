@@ -25,6 +25,7 @@ from chaosctl.faults.network.effect import Effect as Effect
 from chaosctl.faults.node_faults import NodeFault as NodeFault
 from chaosctl.faults.nodes import Nodes as Nodes
 from chaosctl.faults.occurrence import Occurrence as Occurrence
+from chaosctl.node.backoff import Backoff as Backoff
 from chaosctl.node.event import Event as Event
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
@@ -34,6 +35,8 @@ from chaosctl.node.pattern import Duration as Duration
 from chaosctl.node.pattern import Interval as Interval
 from chaosctl.node.pattern import Options as Options
 from chaosctl.node.pattern import Pattern as Pattern
+from chaosctl.node.pattern import RequestTimeout as RequestTimeout
+from chaosctl.node.pattern import Retry as Retry
 from chaosctl.node.pattern import Timeout as Timeout
 from chaosctl.node.pattern import majority as majority
 from chaosctl.node.role import Role as Role

@@ -29,6 +29,15 @@ Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 Timeout = Annotated[float, msgspec.Meta(gt=0, title="timeout", extra={"unit": "seconds"})]
 """How long a node waits for another one. It must be longer than a round trip."""
 
+Retry = Annotated[float, msgspec.Meta(gt=0, title="retry", extra={"unit": "seconds"})]
+"""A Timeout after which a node sends a message again. It is the first wait of a `Backoff`, whose later ones grow."""
+
+RequestTimeout = Annotated[float, msgspec.Meta(gt=0, title="request timeout", extra={"unit": "seconds"})]
+"""Time until a node gives up a client's request. Its default is for clients that wait 1 s, and follows theirs."""
+
+REQUEST_TIMEOUT_S = 0.9
+"""A node that gave up much earlier than its client would fail requests that could still succeed."""
+
 Interval = Annotated[float, msgspec.Meta(gt=0, title="interval", extra={"unit": "seconds"})]
 """Time until a node does something again, such as a heartbeat. Unlike a timeout, it may be below a round trip."""
 
@@ -103,6 +112,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
 
     def minority_serving_s(self) -> float:
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
+        return 0.0
+
+    def extra_recovery_s(self) -> float:
+        """Return for how many seconds the options that are no durations, such as `tries`, may prolong a recovery."""
         return 0.0
 
 

@@ -28,9 +28,10 @@ from typing import Annotated, Literal, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Options, Pattern, Timeout
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Options, Pattern, Retry, Timeout
 from chaosctl.node.role import Role
 
 # Messages: what customers ask, what the parts tell each other, and what audits ask.
@@ -461,23 +462,23 @@ class Storefront(Role["OrdersOptions"]):
 
     async def reserve(self, number: int, order: Order) -> bool:
         """Ask the order's stock until it answers, and return whether it sold a unit."""
+        backoff = Backoff(self)
         while True:
             try:
-                request = Reserve(number=number, item=order.item)
-                answer = await self.rpc(order.asked, request, self.options.request_timeout, ReserveOk)
+                answer = await backoff.rpc(order.asked, Reserve(number=number, item=order.item), ReserveOk)
             except RpcError:
                 self.emit(AskedAgain(order=number))
-                await self.sleep(self.options.request_timeout)
             else:
                 return answer.sold
 
     async def charge(self, number: int, order: Order) -> None:
         """Ask the order's till until it answers."""
+        backoff = Backoff(self)
         while True:
             try:
-                await self.rpc(order.asked, Charge(number=number), self.options.request_timeout, ChargeOk)
+                await backoff.rpc(order.asked, Charge(number=number), ChargeOk)
             except RpcError:
-                await self.sleep(self.options.request_timeout)
+                continue
             else:
                 return
 
@@ -565,7 +566,7 @@ class Storefront(Role["OrdersOptions"]):
         # Sync first. Otherwise a crash here could undo a change that the other storefront already has.
         await self.store.sync("share")
         try:
-            await self.rpc(peer, Share(orders=changed), self.options.request_timeout, ShareOk)
+            await self.rpc(peer, Share(orders=changed), self.options.expiry, ShareOk)
         except RpcError:
             return
         for number, order in changed:
@@ -595,7 +596,7 @@ class OrdersOptions(Options, frozen=True):
     """How often a storefront gets new data from the stocks and the other storefronts."""
     expiry: Timeout = 0.3
     """Maximum age of the data that a storefront has from other nodes."""
-    request_timeout: Timeout = 0.1
+    retry: Retry = 0.1
     """Time until an unanswered request is sent again."""
 
 

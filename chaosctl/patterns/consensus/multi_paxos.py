@@ -22,15 +22,19 @@ from typing import ClassVar, Literal, NamedTuple
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
     ASYNCHRONY,
+    REQUEST_TIMEOUT_S,
     AlwaysAnswering,
     Duration,
     Interval,
     Mode,
     Pattern,
     Rate,
+    RequestTimeout,
+    Retry,
     Timeout,
     Variants,
     majority,
@@ -174,6 +178,7 @@ class OpenSlot(NamedTuple):
 
     command: Command
     accepted_by: set[str]
+    backoff: Backoff
 
 
 class LogProposer(Role["MultiPaxosOptions"]):
@@ -250,7 +255,9 @@ class LogProposer(Role["MultiPaxosOptions"]):
             if node not in self.placement["proposer"]:  # Else the proposer beside it tells it.
                 await self.send(node, LeaderIs(leader=self.node_id, last=leading.last))
 
-        for slot, (command, accepted_by) in open_slots.items():
+        for slot, (command, accepted_by, backoff) in open_slots.items():
+            if not backoff.is_due(self.options.heartbeat):
+                continue
             accept = AcceptSlot(ballot=ballot, slot=slot, command=command)
             for acceptor in self.placement["acceptor"]:
                 is_unanswered = slot in self.open_slots and acceptor not in accepted_by
@@ -324,7 +331,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def propose(self, ballot: Ballot, slot: int, command: Command) -> None:
         """Phase 2(a), if this node still leads under this ballot."""
         if self.leads(ballot):
-            self.open_slots[slot] = OpenSlot(command, accepted_by=set())
+            self.open_slots[slot] = OpenSlot(command, accepted_by=set(), backoff=Backoff(self))
             self.proposed_numbers[command.client] = command.number
             self.emit(Proposed(slot=slot, ballot=ballot, value=command))
             await self.tell_acceptors(AcceptSlot(ballot=ballot, slot=slot, command=command))
@@ -333,7 +340,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         """Tell every store once a majority has accepted the slot under this ballot: its command is chosen."""
         if not self.leads(accepted.ballot) or accepted.slot not in self.open_slots:
             return
-        command, accepted_by = self.open_slots[accepted.slot]
+        command, accepted_by, _ = self.open_slots[accepted.slot]
         accepted_by.add(accepted.src)
         if len(accepted_by) >= self.phase_2_quorum():
             del self.open_slots[accepted.slot]
@@ -601,9 +608,9 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     """Shortest time without a message from the leader until a node tries to lead."""
     election_timeout_max: Timeout = 0.2
     """Longest election timeout. Each node draws its timeout between the shortest and the longest."""
-    retry: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until a command is submitted again."""
-    request_timeout: Timeout = 0.4
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a command."""
     snapshot: int = 0
     """Number of log entries after which a node saves its state and deletes them. 0 means never."""
@@ -631,7 +638,7 @@ MULTI_PAXOS = Pattern(
         "system.options.snapshot": [0, 10],
         "system.options.lease": ["0s", "60ms", "60ms"],
         "workload.options.cas": [0.0, 0.3],
-        "system.options.request_timeout": ["400ms", "90ms"],
+        "system.options.request_timeout": ["900ms", "90ms"],
     },
     quorum=majority,
     quorum_role="acceptor",

@@ -16,6 +16,7 @@ from typing import ClassVar, Literal
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
 from chaosctl.node.pattern import (
@@ -25,6 +26,7 @@ from chaosctl.node.pattern import (
     Options,
     Pattern,
     Pause,
+    Retry,
     Timeout,
     Variants,
     majority,
@@ -245,7 +247,7 @@ class Proposer(Role["PaxosOptions"]):
         proposers = self.placement["proposer"]
         for other in proposers[: proposers.index(self.node_id)]:
             try:
-                answer = await self.rpc(other, Propose(value=propose.value), self.options.request_timeout, ProposeOk)
+                answer = await self.rpc(other, Propose(value=propose.value), self.options.proposer_timeout, ProposeOk)
             except RpcError:
                 continue  # It is down, isolated or outbid: the next one may do better.
             await self.reply(propose, answer)
@@ -318,8 +320,9 @@ class Proposer(Role["PaxosOptions"]):
 
     async def retransmit(self, ballot: Ballot) -> None:
         """While this ballot runs, repeat the request of its current phase to acceptors that have not answered."""
+        backoff = Backoff(self)
         while True:
-            await self.sleep(self.options.retransmit)
+            await backoff.sleep()
             if self.ballot != ballot or self.phase == IDLE:
                 return
             if self.phase == PREPARING:
@@ -448,12 +451,13 @@ class Learner(Role["PaxosOptions"]):
 
     async def on_what_is_chosen(self, request: WhatIsChosen) -> None:
         """Tell a client the chosen value. If it is not known here, ask the acceptors first."""
+        backoff = Backoff(self)
         for _ in range(MAX_REMINDERS):
             if self.learned is not None:
                 break
             for acceptor in self.placement["acceptor"]:
                 await self.send(acceptor, Remind())
-            await self.sleep(self.options.retransmit)
+            await backoff.sleep()
         await self.reply(request, WhatIsChosenOk(value=self.learned))
 
 
@@ -489,9 +493,9 @@ class FlexibleQuorums(Options, frozen=True):
 class PaxosOptions(FlexibleQuorums, frozen=True):
     """What the paper leaves open, mostly for proposers."""
 
-    only_in: ClassVar = {"request_timeout": Mode("proposers", "distinguished")}
+    only_in: ClassVar = {"proposer_timeout": Mode("proposers", "distinguished")}
 
-    retransmit: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until an unanswered request is sent again."""
     backoff: Pause = 0.01
     """After a refusal, a proposer waits for a random part of this time. It doubles each time, up to 20-fold."""
@@ -499,7 +503,7 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
     answers (2.4).
     """
-    request_timeout: Timeout = 0.1
+    proposer_timeout: Timeout = 0.1
     """With "distinguished" proposers: how long a node waits for that answer."""
     learners: Literal["all", "distinguished"] = "all"
     """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""

@@ -24,7 +24,16 @@ import msgspec
 
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    ASYNCHRONY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Pattern,
+    RequestTimeout,
+    Retry,
+    Variants,
+    majority,
+)
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -444,9 +453,9 @@ class ReplicatedStore(ReadIndexStore):
 class RaftLogOptions(VoterOptions, frozen=True):
     """Timers of the election and the store."""
 
-    retry: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until a command is submitted again."""
-    request_timeout: Timeout = 0.4
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a command."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 200
     """Maximum number of log entries in a message."""
@@ -483,7 +492,7 @@ RAFT = Pattern(
         "system.options.snapshot": [0, 5],
         "system.options.batch": [200, 1],
         "workload.options.cas": [0.0, 0.3],
-        "system.options.request_timeout": ["400ms", "90ms"],
+        "system.options.request_timeout": ["900ms", "90ms"],
     },
     quorum=majority,
     quorum_role="voter",

@@ -23,6 +23,7 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.requests import request_id_of
@@ -242,7 +243,7 @@ class LogStoreOptions(Protocol):
 
     @property
     def retry(self) -> float:
-        """Seconds until a command is submitted again."""
+        """Seconds until a command is first submitted again."""
 
     @property
     def request_timeout(self) -> float:
@@ -271,6 +272,7 @@ class LogStore(Role[LogStoreOptions]):
         self.announcement_number = 0  # Of the newest `LeaderIs`.
         self.snapshot_slot = self.machine.slot
         self.waiting: dict[RequestId, Message] = {}
+        self.read_questions: dict[RequestId, Message] = {}  # What the waiting reads have asked the leader.
         await self.apply_chosen()
 
     # Clients.
@@ -302,25 +304,36 @@ class LogStore(Role[LogStoreOptions]):
             await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text))
             return
         self.waiting[request_id] = request
+        if isinstance(request, Read):
+            self.read_questions[request_id] = question
         self.spawn(self.ask_until_answered, request_id, question)
 
     async def ask_until_answered(self, request_id: RequestId, question: Message) -> None:
         """Send a question until the client has its answer. After `request_timeout`, the outcome is unknown."""
         deadline = self.now() + self.options.request_timeout
+        backoff = Backoff(self)
         while request_id in self.waiting and self.now() < deadline:
             if self.leader:
                 await self.send(self.leader, question)
-            await self.sleep(self.options.retry)
+            await backoff.sleep(at_most=deadline - self.now())
+        self.read_questions.pop(request_id, None)
         if request := self.waiting.pop(request_id, None):
             timer = self.timer("request_timeout")
             await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="not applied in time", timer=timer))
 
     async def on_leader_is(self, message: LeaderIs) -> None:
-        """Remember who leads, and ask for commands that this store has missed."""
+        """Remember who leads, and ask for commands that this store has missed.
+
+        A new leader gets the waiting reads at once, as in etcd. Writes come with their next try.
+        """
         if message.number < self.announcement_number:
             return
         self.announcement_number = message.number
-        self.leader = message.leader
+        is_new, self.leader = message.leader != self.leader, message.leader
+        if is_new and message.leader:
+            for request_id, question in list(self.read_questions.items()):
+                if request_id in self.waiting:
+                    await self.send(message.leader, question)
         if not self.leader or self.machine.slot >= message.last:
             return
         request = CatchUp(first=self.machine.slot + 1)

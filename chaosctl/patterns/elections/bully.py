@@ -21,7 +21,18 @@ to receive. It then wins every election, but hears no majority, and so serves no
 from typing import ClassVar, Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Mode, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Interval,
+    Mode,
+    Pattern,
+    RequestTimeout,
+    Timeout,
+    Variants,
+    majority,
+)
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -308,7 +319,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     """
     answer_timeout: Timeout = 0.06
     """A member without an answer by then counts as crashed (2 T_m + T_p in the paper)."""
-    request_timeout: Timeout = 0.2
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a member waits for the answer to a request that it forwards."""
 
     def is_quorum(self, members: set[str], total: int) -> bool:

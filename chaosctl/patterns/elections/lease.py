@@ -24,7 +24,18 @@ from typing import NamedTuple
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Placement, Rate, Timeout, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Options,
+    Pattern,
+    Placement,
+    Rate,
+    RequestTimeout,
+    Timeout,
+    majority,
+)
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, NoFence, Resource
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown, WhoLeads, WhoLeadsOk
@@ -150,8 +161,8 @@ class Grantor(Role["LeaseOptions"]):
 # The holder.
 
 
-MAX_BACKOFF_RETRIES = 4.0
-"""Longest additional wait after an attempt without success, in multiples of `retry`. Else two nodes could ask at the
+MAX_PAUSE_RENEWALS = 4.0
+"""Longest additional wait after an attempt without success, in multiples of `renewal`. Else two nodes could ask at the
 same time, and block each other, for ever.
 """
 
@@ -185,13 +196,13 @@ class Holder(Role["LeaseOptions"]):
 
     async def request_forever(self) -> None:
         """Ask again and again. The holder renews its lease in this way; the others ask at random times."""
-        await self.sleep(self.options.retry * self.rank)  # Holders that start together ask one after another.
+        await self.sleep(self.options.renewal * self.rank)  # Holders that start together ask one after another.
         while True:
             await self.request_lease()
-            await self.sleep(self.options.retry)
+            await self.sleep(self.options.renewal)
             if not self.is_leading:
                 await self.release()
-                await self.sleep(self.options.retry * self.random.uniform(0, MAX_BACKOFF_RETRIES))
+                await self.sleep(self.options.renewal * self.random.uniform(0, MAX_PAUSE_RENEWALS))
 
     operator_commands = {"ask": {}}
 
@@ -302,9 +313,9 @@ class LeaseOptions(Options, frozen=True):
     """How long a lease lasts."""
     drift: Rate = 0.1
     """How much faster or slower clocks may run. 0.1 means one second in ten."""
-    retry: Timeout = 0.06
+    renewal: Timeout = 0.06
     """How often nodes request or renew the lease."""
-    request_timeout: Timeout = 0.2
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long the holder waits for the resource."""
 
     def minority_serving_s(self) -> float:

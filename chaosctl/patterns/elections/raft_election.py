@@ -25,10 +25,12 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
     AlwaysAnswering,
     Interval,
     Options,
     Pattern,
+    RequestTimeout,
     Timeout,
     Variants,
     majority,
@@ -510,7 +512,7 @@ class VoterOptions(Options, frozen=True):
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True
     """A leader without answers from a majority steps down. Nodes with a leader do not vote (6.2, 4.2.3)."""
-    request_timeout: Timeout = 0.2
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a node waits for the answer to a request that it forwards."""
 
 

@@ -20,7 +20,17 @@ ring. A member *leads* once its token is back, and *serves* clients once a major
 """
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Interval,
+    Pattern,
+    RequestTimeout,
+    Timeout,
+    Variants,
+    majority,
+)
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
@@ -324,7 +334,7 @@ class RingOptions(DetectorOptions, frozen=True):
     """Time between the heartbeats that the leader sends round the ring."""
     hop_timeout: Timeout = 0.03
     """A member that does not acknowledge a message by then is skipped until it answers again."""
-    request_timeout: Timeout = 0.2
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a member waits for the answer to a request that it forwards."""
 
 

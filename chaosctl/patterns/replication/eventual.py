@@ -29,7 +29,19 @@ from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Mode, Options, Pattern, Pause, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Interval,
+    Mode,
+    Options,
+    Pattern,
+    Pause,
+    RequestTimeout,
+    Timeout,
+    Variants,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
@@ -384,7 +396,7 @@ class Replica(Role["EventualOptions"]):
 
     async def expire(self, number: int) -> None:
         """Leave hints for silent replicas. If there is still no quorum later, the request fails."""
-        await self.sleep(self.options.request_timeout)
+        await self.sleep(min(self.options.replica_timeout, self.options.request_timeout))
         round_ = self.rounds.get(number)
         if round_ is None:
             return
@@ -392,7 +404,7 @@ class Replica(Role["EventualOptions"]):
             silent_replicas = [replica for replica in round_.replicas if replica not in round_.answers]
             for replica in silent_replicas:
                 await self.send(self.node_id, Hint(round=number, replica=replica, key=round_.key, state=round_.update))
-        await self.sleep(self.options.request_timeout)
+        await self.sleep(self.options.request_timeout - self.options.replica_timeout)
         await self.end_round(number)
         if not round_.is_answered:
             # A failed read has changed nothing. A failed update may have reached some replicas, and TIMEOUT tells the
@@ -519,9 +531,12 @@ class Handoff(Role["EventualOptions"]):
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
 
     async def hand_back(self) -> None:
-        """Try to deliver all hints from time to time."""
+        """Try to deliver all hints from time to time.
+
+        This needs no backoff: however many hints there are, a silent replica gets only one in each round.
+        """
         while True:
-            await self.sleep(self.options.handoff_retry)
+            await self.sleep(self.options.handoff_interval)
             for replica in sorted({missed.replica for missed in self.hints.values()}):
                 await self.hand_back_to(replica)
 
@@ -531,7 +546,7 @@ class Handoff(Role["EventualOptions"]):
         for name, missed in hints.items():
             request = HandBack(key=missed.key, state=missed.state)
             try:
-                await self.rpc(replica, request, self.options.request_timeout, HandBackOk)
+                await self.rpc(replica, request, self.options.replica_timeout, HandBackOk)
             except RpcError:
                 return
             if self.hints[name] == missed:  # Else it has missed another update meanwhile.
@@ -546,7 +561,10 @@ class Handoff(Role["EventualOptions"]):
 class EventualOptions(Options, frozen=True):
     """How replicas resolve conflicts, and how they exchange writes."""
 
-    only_in: ClassVar = {"stamps": Mode("conflict", "last-writer-wins"), "handoff_retry": Mode("handoff", value=True)}
+    only_in: ClassVar = {
+        "stamps": Mode("conflict", "last-writer-wins"),
+        "handoff_interval": Mode("handoff", value=True),
+    }
 
     conflict: Literal["last-writer-wins", "siblings"] = "last-writer-wins"
     """Of concurrent writes, "last-writer-wins" keeps the newest. "siblings" keeps all until the next write. Sets and
@@ -568,10 +586,12 @@ class EventualOptions(Options, frozen=True):
     """A read updates old replicas."""
     handoff: bool = True
     """A node keeps writes for a silent replica and sends them later."""
-    handoff_retry: Timeout = 0.1
+    handoff_interval: Interval = 0.1
     """Time between the attempts to hand such writes to their replica."""
-    request_timeout: Timeout = 0.15
-    """Time until a replica counts as silent. After twice this time, the request fails."""
+    replica_timeout: Timeout = 0.15
+    """Time until a replica counts as silent."""
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
+    """Time until a request without enough answers fails."""
 
 
 EVENTUAL = Pattern(

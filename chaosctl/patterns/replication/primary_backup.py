@@ -29,12 +29,14 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
     AlwaysAnswering,
     Duration,
     Interval,
     Mode,
     Options,
     Pattern,
+    RequestTimeout,
     Timeout,
     Variants,
 )
@@ -211,11 +213,8 @@ class Server(Role["PrimaryBackupOptions"]):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
 
     async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
-        """Ask the primary. If it fails or does not answer, so does this request.
-
-        The primary may itself wait `request_timeout` for its backup, so this node waits twice as long.
-        """
-        return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout", times=2), answer)
+        """Ask the primary. If it fails or does not answer, so does this request."""
+        return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout"), answer)
 
     # Reads and writes wait alike. There are two methods so that a broken variant can skip only one.
 
@@ -229,16 +228,18 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def wait_for_backup(self, view: View, entries: Entries) -> None:
         """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
-        if self.options.mode == "synchronous" and view.backup and (error := await self.replicate(view, entries)):
+        if self.options.mode != "synchronous" or not view.backup:
+            return
+        if error := await self.replicate(view, entries, "request_timeout"):
             raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm", timer=error.timer)
 
     # The two copies.
 
-    async def replicate(self, view: View, entries: Entries) -> RpcError | None:
+    async def replicate(self, view: View, entries: Entries, timeout: str = "backup_timeout") -> RpcError | None:
         """Send entries to the backup. Return None if it is in this view and has them on disk, or else the error."""
         request = Replicate(view=view, entries=entries)
         try:
-            await self.rpc(view.backup, request, self.timer("request_timeout"), ReplicateOk)
+            await self.rpc(view.backup, request, self.timer(timeout), ReplicateOk)
         except RpcError as error:
             return error
         return None
@@ -423,8 +424,10 @@ class PrimaryBackupOptions(Options, frozen=True):
     """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
     heartbeat: Interval = 0.03
     """Time between heartbeats."""
-    request_timeout: Timeout = 0.15
-    """How long the primary waits for the backup."""
+    backup_timeout: Timeout = 0.15
+    """Time until the backup counts as silent. With "synchronous", the primary then refuses new requests."""
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
+    """Time until a node gives up a request."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
 

@@ -26,9 +26,20 @@ from typing import Annotated, Any, NamedTuple
 import msgspec
 from msgspec import Meta
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Options,
+    Pattern,
+    RequestTimeout,
+    Retry,
+    Variants,
+    majority,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
@@ -168,10 +179,11 @@ class Replica(Role["RegisterOptions"]):
     async def retransmit(self, round_: Round) -> None:
         """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
         deadline = self.now() + self.options.request_timeout
+        backoff = Backoff(self)
         while round_.number in self.rounds and self.now() < deadline:
             for node in self.nodes:
                 await self.send_phase(node, round_)
-            await self.sleep(self.options.retry)
+            await backoff.sleep(at_most=deadline - self.now())
 
         if self.rounds.pop(round_.number, None):
             # The first phase changes nothing, so the client can be told that its request failed. Once the second phase
@@ -270,9 +282,9 @@ class RegisterOptions(Options, frozen=True):
     """Replicas that must answer the first phase of a read or write. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
     """Replicas that must answer the second phase. 0 means a majority."""
-    retry: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until an unanswered request is sent again."""
-    request_timeout: Timeout = 0.5
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a request."""
 
 

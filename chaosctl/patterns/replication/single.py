@@ -9,7 +9,14 @@ from typing import Any
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Options,
+    Pattern,
+    RequestTimeout,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
@@ -18,7 +25,7 @@ from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Wr
 class SingleOptions(Options, frozen=True):
     """How long requests wait."""
 
-    request_timeout: Timeout = 0.5
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long the other nodes wait for the one that stores the data."""
 
 

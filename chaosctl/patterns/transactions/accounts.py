@@ -66,6 +66,12 @@ class AuditOk(Message):
 # Which accounts exist, and which node holds each.
 
 
+VOTE_LOCK_TIMEOUT_S = 0.05
+"""How long a participant of XA or TCC waits for a locked row before it refuses.
+
+Both have the same default, so that a comparison under contention shows their designs and not their patience.
+"""
+
 SWARM: dict[str, list[int | str]] = {
     "system.options.accounts": [6],
     "system.options.items": [5],

@@ -15,25 +15,29 @@ running, and must not commit any more.
 
 Apache RocketMQ, "Transactional Message", for the six steps; DTM's QueryPrepared for the fence, which RocketMQ leaves to
 its users. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced.
-A transfer is complete in the end, whatever happens. The price: a consumer cannot refuse, and while the broker is down,
-no request that needs two nodes succeeds.
+A transfer is complete in the end, however long its consumer is away. The price: a consumer cannot refuse, and while
+the broker is down, no request that needs two nodes succeeds.
 """
 
 from enum import StrEnum
-from typing import Any, ClassVar, NamedTuple
+from typing import Annotated, Any, ClassVar, NamedTuple
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff, longest_wait_s
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
     AlwaysAnswering,
     BrokerKind,
     BrokerSync,
     Mode,
     Pattern,
     Placement,
+    RequestTimeout,
+    Retry,
     Timeout,
     Variants,
 )
@@ -123,9 +127,13 @@ class Check(Message):
 
 
 class Deliver(Message, tag="deliver_parcel"):
-    """Step 6: a consumer's part of a committed message. It is repeated until it is consumed."""
+    """Step 6: a consumer's part of a committed message. It is repeated until it is consumed.
+
+    `failures`: how many deliveries of it have failed so far.
+    """
 
     payload: Payload = msgspec.field(name="parcel")
+    failures: int
 
     caption = "deliver"
 
@@ -134,6 +142,15 @@ class Consumed(Message):
     """The changes are on disk here."""
 
     gid: str
+
+
+class ConsumeFailed(Message):
+    """The consumer could not apply the message that came with this number of `failures`: RocketMQ's RECONSUME_LATER."""
+
+    gid: str
+    failures: int
+
+    caption = "failed, deliver it later"
 
 
 class MessageWithdrawn(Event):
@@ -213,7 +230,7 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         if producer == self.node_id:
             await self.produce(forward)
         else:
-            await self.rpc(producer, forward, self.timer("retry", times=3), TransferOk)
+            await self.rpc(producer, forward, self.timer("request_timeout"), TransferOk)
         await self.reply(request, accounts.success_reply(request))
 
     async def on_forward_transfer(self, forward: Forward) -> None:
@@ -307,12 +324,19 @@ class ResourceManager(Role["MessageTransactionOptions"]):
     # The consumer.
 
     async def on_deliver_parcel(self, deliver: Deliver) -> None:
-        """Consume a message, and confirm it when its effects are on disk."""
+        """Consume a message, and confirm it when its effects are on disk.
+
+        Only a refusal is the message's fault. A consumer that waits for its database stays silent, as if it were down.
+        """
         payload = deliver.payload
         try:
             await self.consume(payload)
-        except (LockTimeout, RpcError):
-            return  # Not confirmed: it will come again.
+        except LockTimeout:
+            return
+        except RpcError as error:
+            if error.code == ErrorCode.ABORT:
+                await self.reply(deliver, ConsumeFailed(gid=payload.gid, failures=deliver.failures))
+            return
         await self.reply(deliver, Consumed(gid=payload.gid))
 
     async def consume(self, payload: Payload) -> None:
@@ -346,20 +370,24 @@ class ResourceManager(Role["MessageTransactionOptions"]):
 class StoredMessage(msgspec.Struct):
     """A message on the broker's disk. It is half until its transaction has committed.
 
-    `payloads`: those that are not consumed yet, each for another consumer. `tries`: how often they were delivered.
+    `payloads`: those that are not consumed yet, each for another consumer. `failures`: how many deliveries a consumer
+    has failed.
     """
 
     gid: str
     payloads: list[Payload]
     producer: str
     is_half: bool = True
-    tries: int = 0
+    failures: int = 0
 
 
 class Broker(Role["MessageTransactionOptions"]):
     """Saves half messages, finds out their outcome, and delivers them.
 
-    After too many deliveries, a message becomes a dead letter, which is kept until an operator has it delivered again.
+    After `tries` deliveries that a consumer has failed, a message becomes a dead letter, which is kept until an
+    operator has it delivered again. A delivery without an answer does not count, so a message waits for an absent
+    consumer, as it does in RocketMQ, whose consumers pull.
+
     The broker asks for a missing outcome for ever. RocketMQ discards the message after 15 times, and then the transfer
     stays incomplete.
 
@@ -368,9 +396,16 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def start(self) -> None:
         """Continue with every message on disk."""
-        self.committing: set[str] = set()  # Gids of messages whose commit is not on disk yet.
         for stored in self.store.scan("message/", StoredMessage).values():
-            self.spawn(self.process_message, stored.gid)
+            if stored.is_half:
+                self.spawn(self.check_until_decided, stored.gid)
+            else:
+                self.spawn(self.deliver_until_answered, stored.gid, stored.failures)
+
+    def stored(self, gid: str) -> StoredMessage | None:
+        """Return a message, unless it is done or a dead letter."""
+        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
+        return stored
 
     async def on_half(self, half: Half) -> None:
         """Step 2: save a half message once, and confirm it when it is on disk."""
@@ -378,7 +413,7 @@ class Broker(Role["MessageTransactionOptions"]):
         if not self.is_known(gid):
             self.store.put(f"message/{gid}", StoredMessage(gid, half.payloads, half.src))
             self.emit(MessageStored(message=gid), durable=True)
-            self.spawn(self.process_message, gid)
+            self.spawn(self.check_until_decided, gid)
         await self.store.sync("half")
         # A real Redis server may lose a message that it has confirmed (option `broker_sync`). These events record what
         # it confirmed.
@@ -391,31 +426,22 @@ class Broker(Role["MessageTransactionOptions"]):
         """Return whether this message is here, or was: a late copy of it must not start again."""
         return any(self.store.get(f"{table}/{gid}", Any) is not None for table in ("message", "dead", "over"))
 
-    async def process_message(self, gid: str) -> None:
-        """Ask for the outcome of a half message, and deliver a committed one, until it is done or a dead letter."""
-        while (stored := self.store.get(f"message/{gid}", StoredMessage)) is not None:
-            # A commit that is not on disk yet must not be delivered. Such a message only waits here: `check` asks
-            # nothing about it, and `on_end` delivers it after the sync.
-            if stored.is_half or gid in self.committing:
-                await self.sleep(self.options.check_after)
-                await self.check(gid, stored.producer)
-            elif stored.tries < self.options.max_deliveries:
-                await self.deliver(stored)
-                await self.sleep(self.options.retry)
-            else:
-                await self.make_dead_letter(gid, stored)
-                return  # An operator can start this again.
+    async def check_until_decided(self, gid: str) -> None:
+        """Step 5: ask the producer for the outcome, for as long as the message is half."""
+        await self.sleep(self.options.check_after)
+        backoff = Backoff(self)
+        while (stored := self.stored(gid)) and stored.is_half:
+            await self.check(gid, stored.producer)
+            await backoff.sleep()
 
     async def check(self, gid: str, producer: str) -> None:
-        """Step 5: ask the producer for the outcome, unless it is known by now."""
-        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
-        if stored is not None and stored.is_half:
-            self.emit(Checked(gid=gid))
-            await self.send(producer, Check(gid=gid))
+        """Ask the producer once."""
+        self.emit(Checked(gid=gid))
+        await self.send(producer, Check(gid=gid))
 
     async def on_end(self, end: End) -> None:
         """Commit a half message, or delete it. The first outcome counts."""
-        stored: StoredMessage | None = self.store.get(f"message/{end.gid}", StoredMessage)
+        stored = self.stored(end.gid)
         if stored is None or not stored.is_half:
             return
         if end.outcome != LocalOutcome.COMMIT:
@@ -423,25 +449,21 @@ class Broker(Role["MessageTransactionOptions"]):
             return
         stored.is_half = False
         self.store.put(f"message/{end.gid}", stored)
-        self.committing.add(end.gid)
         await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
-        self.committing.discard(end.gid)
-        # Read the message again, because it may be done by now. If the disk lost an earlier commit, the message was
-        # delivered before, and its consumer's confirmation may have arrived during the sync.
-        stored = self.store.get(f"message/{end.gid}", StoredMessage)
-        if stored is not None:
-            await self.deliver(stored)
+        await self.deliver_until_answered(end.gid, stored.failures)
 
-    async def deliver(self, stored: StoredMessage) -> None:
-        """Step 6: send each consumer its part. This needs no sync: a crash only causes more deliveries."""
-        assert not stored.is_half, "only a committed message is delivered"
-        if stored.tries:
-            for _ in stored.payloads:  # One event per consumer.
-                self.emit(Redelivered(message=stored.gid, nth=stored.tries))
-        stored.tries += 1
-        self.store.put(f"message/{stored.gid}", stored)
-        for payload in stored.payloads:
-            await self.send(self.consumer_of(payload), Deliver(payload=payload))
+    async def deliver_until_answered(self, gid: str, failures: int) -> None:
+        """Step 6: send each consumer its part, until all have consumed it, or one more failure is counted."""
+        backoff = Backoff(self)
+        is_repeated = failures > 0
+        while (stored := self.stored(gid)) and stored.failures == failures:
+            assert not stored.is_half, "only a committed message is delivered"
+            for payload in stored.payloads:
+                if is_repeated:
+                    self.emit(Redelivered(message=gid, nth=failures))
+                await self.send(self.consumer_of(payload), Deliver(payload=payload, failures=failures))
+            is_repeated = True
+            await backoff.sleep()
 
     def consumer_of(self, payload: Payload) -> str:
         """Return the node that consumes this part."""
@@ -460,9 +482,22 @@ class Broker(Role["MessageTransactionOptions"]):
             else:
                 await self.mark_done(consumed.gid)
 
+    async def on_consume_failed(self, failed: ConsumeFailed) -> None:
+        """Count a failed delivery, and deliver the message again later, unless that was its last try."""
+        stored = self.stored(failed.gid)
+        if stored is None or stored.is_half or stored.failures != failed.failures:
+            return  # The answer came twice, or from a second consumer.
+        stored.failures += 1
+        if stored.failures >= self.options.tries:
+            await self.make_dead_letter(failed.gid, stored)
+            return
+        self.store.put(f"message/{failed.gid}", stored)  # Needs no sync: a crash only allows more deliveries.
+        await Backoff(self, earlier_waits=failed.failures).sleep()
+        await self.deliver_until_answered(failed.gid, stored.failures)
+
     async def mark_done(self, gid: str) -> None:
         """Delete a message, and save that it is done."""
-        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
+        stored = self.stored(gid)
         if stored is not None and stored.is_half:
             self.emit(MessageWithdrawn(message=gid), durable=True)
         self.store.delete(f"message/{gid}")
@@ -477,7 +512,7 @@ class Broker(Role["MessageTransactionOptions"]):
         """Keep a message, but no longer deliver it."""
         self.store.delete(f"message/{gid}")
         self.store.put(f"dead/{gid}", stored)
-        self.emit(DeadLettered(message=gid, gid=gid, tries=stored.tries), durable=True)
+        self.emit(DeadLettered(message=gid, gid=gid, tries=stored.failures), durable=True)
         await self.store.sync("park")
 
     operator_commands = {"redeliver": {}}
@@ -485,15 +520,19 @@ class Broker(Role["MessageTransactionOptions"]):
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `redeliver` delivers all dead letters again."""
         for stored in self.store.scan("dead/", StoredMessage).values():
-            stored.tries = 0
+            stored.failures = 0
             self.store.delete(f"dead/{stored.gid}")
             self.store.put(f"message/{stored.gid}", stored)
             self.emit(MessageStored(message=stored.gid), durable=True)
-            self.spawn(self.process_message, stored.gid)
+            self.spawn(self.deliver_until_answered, stored.gid, 0)
         await self.store.sync("redeliver")
 
 
 # The pattern: options, checks, and what else a run needs to know.
+
+
+DEFAULT_TRIES = 4
+"""RocketMQ tries 17 times in almost five hours. These fit into the grace period of an experiment."""
 
 
 class MessageTransactionOptions(AccountOptions, frozen=True):
@@ -513,13 +552,19 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     half_timeout: Timeout = 0.1
     """How long a producer waits for the broker."""
     check_after: Timeout = 0.15
-    """Time until the broker asks for the outcome of a transaction, and asks again."""
-    retry: Timeout = 0.1
-    """Time until an unconsumed message is delivered again."""
-    max_deliveries: int = 16
-    """Failed deliveries after which a message becomes a dead letter."""
+    """Time until the broker asks for the outcome of a transaction."""
+    retry: Retry = 0.1
+    """Time until the broker repeats a delivery or a check."""
+    tries: Annotated[int, msgspec.Meta(ge=1)] = DEFAULT_TRIES
+    """Deliveries that a consumer may refuse before the message becomes a dead letter. Unanswered ones do not count."""
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
+    """How long a node waits for the answer to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
+
+    def extra_recovery_s(self) -> float:
+        """Return how much later than by default a message that its consumer refuses becomes a dead letter."""
+        return max(0, self.tries - DEFAULT_TRIES) * longest_wait_s(self.retry)
 
 
 def place_roles(nodes: list[str]) -> Placement:

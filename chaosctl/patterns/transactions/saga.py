@@ -22,8 +22,9 @@ from enum import StrEnum
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -165,16 +166,16 @@ class Orchestrator(Role["SagaOptions"]):
         `may_give_up`, else without a limit.
         """
         tries = 0
+        backoff = Backoff(self)
         last_error = RpcError(ErrorCode.TIMEOUT)
         while not may_give_up or tries < self.options.tries:
             tries += 1
             try:
-                await self.rpc(step.participant, Execute(gid=gid, effects=step.effects), self.timer("retry"), Done)
+                await backoff.rpc(step.participant, Execute(gid=gid, effects=step.effects), Done)
             except RpcError as error:
                 if error.code == ErrorCode.ABORT:
                     return error
                 last_error = error
-                await self.sleep(self.options.retry)
             else:
                 return None
         return RpcError(last_error.code, f"{step.participant} did not answer {tries} times", timer=last_error.timer)
@@ -189,15 +190,16 @@ class Orchestrator(Role["SagaOptions"]):
     async def compensate_steps(self, gid: str, saga: Saga) -> None:
         """Compensate in reverse order, and repeat each compensation until it is answered."""
         for step in reversed(saga.steps[: saga.undo]):
-            while not await self.try_to_compensate(gid, step):
-                await self.sleep(self.options.retry)
+            backoff = Backoff(self)
+            while not await self.try_to_compensate(gid, step, backoff):
+                continue
         self.store.delete(f"log/{gid}")  # Needs no sync: after a crash, the compensations are repeated.
         self.emit(Ended(gid=gid))
 
-    async def try_to_compensate(self, gid: str, step: Step) -> bool:
+    async def try_to_compensate(self, gid: str, step: Step, backoff: Backoff) -> bool:
         """Ask a participant once to undo its step, and return whether it confirmed this."""
         try:
-            await self.rpc(step.participant, Compensate(gid=gid), self.options.retry, Done)
+            await backoff.rpc(step.participant, Compensate(gid=gid), Done)
         except RpcError:
             return False
         return True
@@ -326,7 +328,7 @@ class SagaOptions(AccountOptions, frozen=True):
     """Highest balance of an account. If a transfer would exceed it, the earlier steps are compensated. 0 means no
     limit.
     """
-    retry: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until an unanswered step or compensation is sent again."""
     tries: int = 3
     """Attempts until a step before the last one is given up. After a crash, there is no maximum."""

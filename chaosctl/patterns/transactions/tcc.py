@@ -37,9 +37,10 @@ from typing import Protocol
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -212,15 +213,13 @@ class TransactionManager(Role["TccOptions"]):
         """Tell the participants the decision until all have carried it out, then forget the transaction."""
         log: LogRecord = self.store.get(f"log/{gid}", LogRecord)
         assert log.state != Phase.TRYING, "the decision comes first"
-        missing = list(log.participants)
+        missing = {participant: Backoff(self) for participant in log.participants}
         while missing:
-            for participant in tuple(missing):
+            for participant, backoff in tuple(missing.items()):
                 step: Message = Confirm(gid=gid) if log.state == Phase.CONFIRMING else Cancel(gid=gid)
                 with suppress(RpcError):  # It may be down: ask it again.
-                    await self.rpc(participant, step, self.options.retry, Done)
-                    missing.remove(participant)
-            if missing:
-                await self.sleep(self.options.retry)
+                    await backoff.rpc(participant, step, Done)
+                    del missing[participant]
         self.store.delete(f"log/{gid}")  # Needs no sync: after a crash, the participants are told again.
         self.emit(Ended(gid=gid))
 
@@ -391,9 +390,9 @@ class TccOptions(AccountOptions, frozen=True):
 
     try_timeout: Timeout = 0.1
     """A transaction without all answers to Try by then is cancelled."""
-    retry: Timeout = 0.05
+    retry: Retry = 0.05
     """Time until an unanswered Confirm or Cancel is sent again."""
-    lock_timeout: Timeout = 0.5
+    lock_timeout: Timeout = accounts.VOTE_LOCK_TIMEOUT_S
     """How long a transaction waits for a locked row."""
 
 

@@ -35,9 +35,10 @@ from functools import partial
 
 import msgspec
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError, Timer
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Timeout, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns.transactions import accounts
@@ -343,10 +344,11 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 
     async def tell_commit(self, transaction: Transaction) -> None:
         """Phase 2: tell the participants to commit, and repeat it until all have."""
+        backoff = Backoff(self)
         while transaction.missing:
             for participant in sorted(transaction.missing):
                 await self.send(participant, Commit(gid=transaction.gid))
-            await self.sleep(self.options.retry)
+            await backoff.sleep()
 
     async def on_committed(self, committed: Committed) -> None:
         """Delete the record when the last participant has committed.
@@ -489,14 +491,15 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         """
         manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
         await self.sleep(self.options.retry)
+        backoff = Backoff(self)
         while gid in self.database.prepared() or self.store.get(f"heuristic/{gid}", str) is not None:
             self.emit(Asked(gid=gid))
             try:
-                decision = await self.rpc(manager, Inquire(gid=gid), self.options.retry, Decision)
+                decision = await backoff.rpc(manager, Inquire(gid=gid), Decision)
             except RpcError:
                 continue  # The rpc has waited already.
             if decision.outcome == Outcome.WAIT:
-                await self.sleep(self.options.retry)
+                await backoff.sleep()
             else:
                 await self.carry_out(gid, decision.outcome)
 
@@ -569,9 +572,9 @@ class TwoPhaseCommitOptions(AccountOptions, frozen=True):
 
     vote_timeout: Timeout = 0.1
     """How long the manager waits for each participant's work, and then for the votes, before it aborts."""
-    retry: Timeout = 0.05
-    """Time until an unanswered commit is sent again. A participant in doubt asks for the decision just as often."""
-    lock_timeout: Timeout = 0.05
+    retry: Retry = 0.05
+    """Time until an unanswered commit is sent again, and until a participant in doubt asks for the decision."""
+    lock_timeout: Timeout = accounts.VOTE_LOCK_TIMEOUT_S
     """A participant that waits longer for a locked row votes "no"."""
 
 

@@ -16,7 +16,14 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Options, Pattern, Timeout
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    REQUEST_TIMEOUT_S,
+    AlwaysAnswering,
+    Options,
+    Pattern,
+    RequestTimeout,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 
@@ -72,7 +79,7 @@ class SinceOk(Message):
 class TxnStoreOptions(Options, frozen=True):
     """How long requests wait."""
 
-    request_timeout: Timeout = 0.5
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long the other nodes wait for the first one, which stores the data."""
 
 

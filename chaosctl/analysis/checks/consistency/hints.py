@@ -75,10 +75,10 @@ def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
 def _handoff_ns(recording: Recording) -> int:
     """Return how long the delivery of a hint may take.
 
-    A node pauses for `handoff_retry`, and then tries the homes of its hints one after another. Each home that does not
-    answer costs it a `request_timeout`, and in the worst case this hint's home comes last.
+    A node pauses for `handoff_interval`, and then tries the homes of its hints one after another. Each home that does
+    not answer costs it a `replica_timeout`, and in the worst case this hint's home comes last.
     """
     options = recording.info.options
     nodes = recording.info.nodes
-    seconds: float = options.get("handoff_retry", 0) + len(nodes) * options.get("request_timeout", 0)
+    seconds: float = options.get("handoff_interval", 0) + len(nodes) * options.get("replica_timeout", 0)
     return round(HANDOFF_MARGIN * seconds * NS_PER_S)

@@ -42,7 +42,7 @@ from chaosctl.support.units import NS_PER_S
 class NothingLeft:
     """After the grace period, every message is consumed, taken back or kept as a dead letter.
 
-    A message becomes a dead letter after `max_deliveries` failed deliveries. An operator can have it delivered again.
+    A message becomes a dead letter after `tries` failed deliveries. An operator can have it delivered again.
     """
 
     rank = Rank.PROGRESS
@@ -58,7 +58,7 @@ class NothingLeft:
 
         if redelivery := _find_excess_delivery(recording):
             why = (
-                f"{redelivery.node} delivered {redelivery.message} again after {redelivery.nth} attempts,"
+                f"{redelivery.node} delivered {redelivery.message} again after {redelivery.nth} failed attempts,"
                 " but should have made it a dead letter."
             )
             return violated(why, event_evidence(redelivery, f"redelivered {redelivery.message}"), **counts)
@@ -131,11 +131,11 @@ def _held_message_advice(recording: Recording) -> str:
 
 
 def _find_excess_delivery(recording: Recording) -> Redelivered | None:
-    """Find a message that was delivered more often than `max_deliveries` allows."""
-    limit = recording.info.int_option("max_deliveries")
+    """Find a message that was delivered more often than `tries` allows."""
+    limit = recording.info.int_option("tries")
     if limit is None:
         return None
-    # `nth` counts the earlier attempts. With a limit of 3, a delivery after 3 attempts is one too many.
+    # `nth` counts the failed attempts. With a limit of 3, a delivery after 3 of them is one too many.
     return next((event for event in events_of(recording, Redelivered) if event.nth >= limit), None)
 
 

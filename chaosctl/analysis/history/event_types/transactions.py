@@ -133,7 +133,7 @@ class MessageAcknowledged(MessageEvent):
 
 
 class Redelivered(MessageEvent):
-    """A node sent a message again, after `nth` earlier attempts."""
+    """A node sent a message again, after `nth` attempts that count as failed."""
 
     nth: int
 

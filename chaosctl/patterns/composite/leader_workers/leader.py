@@ -18,6 +18,7 @@ A standby first joins, and gets the whole table of tasks. What follows depends o
 
 from itertools import chain
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import Error, ErrorCode, RpcError
 from chaosctl.node.role import Role
@@ -57,10 +58,7 @@ from chaosctl.patterns.composite.leader_workers.roster import Roster
 from chaosctl.patterns.composite.leader_workers.table import Schedule, TaskTable
 
 POLLS_PER_HEARTBEAT = 4
-"""How often a new leader looks whether it is ready, within the time `heartbeat`."""
-
-APPENDS_PER_RETRY = 4
-"""How often the leader repeats a refused `Append` within the time `retry`. Clients wait meanwhile."""
+"""How often a candidate or a new leader looks for the answers that it needs, within the time `heartbeat`."""
 
 
 class LeaderTerm:
@@ -250,7 +248,7 @@ class LeaderTerm:
 
     async def finish(self, entry: Entry) -> None:
         """Count this run of a task, and answer the clients that wait for it."""
-        self.schedule.running.pop(entry.task, None)
+        self.schedule.forget(entry.task)
         if await self.commit([entry]):
             self.finished.add(entry.task)
             self.role.emit(Finished(epoch=self.epoch, task=entry.task, run=entry.run))
@@ -276,6 +274,7 @@ class LeaderTerm:
             self.table.save(entry)
         await self.role.store.sync("commit")
         acknowledged: set[str] = set()
+        backoff = Backoff(self.role)
         while self.options.standby == "hot" and not self.is_over:
             behind = self.roster.standbys_to_wait_for(acknowledged)
             if not behind:
@@ -283,6 +282,8 @@ class LeaderTerm:
             for standby in behind:
                 if await self.append(standby, entries):
                     acknowledged.add(standby)
+                elif standby in self.roster.standbys_to_wait_for(acknowledged):
+                    await backoff.sleep()  # The standby will finish joining, or the leader will drop it.
         return not self.is_over
 
     async def append(self, standby: str, entries: list[Entry]) -> bool:
@@ -292,8 +293,6 @@ class LeaderTerm:
         try:
             await self.role.rpc(standby, append, self.options.suspect, AppendOk)
         except RpcError:
-            # Pause before `commit` tries again. The standby will finish joining, or the leader will drop it.
-            await self.role.sleep(self.options.retry / APPENDS_PER_RETRY)
             return False
         return True
 
@@ -335,7 +334,7 @@ class LeaderTerm:
         """Send a checkpoint to a standby. Return whether it is on its disk."""
         checkpoint = Checkpoint(epoch=self.epoch, session=session, number=number, entries=entries)
         try:
-            await self.role.rpc(standby, checkpoint, self.options.request_timeout, CheckpointOk)
+            await self.role.rpc(standby, checkpoint, self.options.copy_timeout, CheckpointOk)
         except RpcError:
             return False
         self.roster.standby_heard_at[standby] = self.clock.now()

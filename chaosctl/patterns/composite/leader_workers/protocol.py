@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import Duration, Interval, Mode, Timeout
+from chaosctl.node.pattern import REQUEST_TIMEOUT_S, Duration, Interval, Mode, RequestTimeout, Retry
 from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
@@ -426,9 +426,14 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """How long the leader needs to assign up to `batch` tasks."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 1
     """Maximum number of tasks in one assignment."""
-    task_timeout: Timeout = 0.15
-    """Time until an unfinished task goes to another worker. A backlog extends it."""
-    retry: Timeout = 0.05
+    task_timeout: Retry = 0.15
+    """Time until an unfinished task goes to another worker. A backlog extends it, and so does each further try."""
+    retry: Retry = 0.05
     """Time until an unanswered message is sent again."""
-    request_timeout: Timeout = 0.5
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a node waits for the answer to a request that it forwards."""
+
+    @property
+    def copy_timeout(self) -> float:
+        """How long a supervisor waits for the answer to a message with the whole table, in seconds."""
+        return 2 * self.suspect

@@ -9,6 +9,7 @@ from collections import Counter
 from itertools import islice
 from typing import NamedTuple
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.role import Role, Store
 from chaosctl.patterns.composite.leader_workers.protocol import Entry, Fence, HeldTask, LeaderWorkersOptions
@@ -83,12 +84,14 @@ class Schedule:
     """Which tasks wait for a worker, and which worker must finish each of the others by when."""
 
     def __init__(self, role: Role[LeaderWorkersOptions], clock: ForwardClock) -> None:
+        self.role = role
         self.options = role.options
         self.workers = role.placement["worker"]
         self.random = role.random
         self.clock = clock
         self.queued: dict[int, None] = {}  # Tasks to assign, as an ordered set.
         self.running: dict[int, RunningTask] = {}  # By task.
+        self.backoffs: dict[int, Backoff] = {}  # Of each task that was assigned and is not done.
         self.late_at: dict[str, float] = {}  # When each worker last missed a deadline.
 
     def choose_worker(self) -> str:
@@ -114,8 +117,14 @@ class Schedule:
         miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
         adds work, so the backlog would never end.
         """
-        timeout = max(self.options.task_timeout, len(self.running) * self.options.work)
+        backoff = self.backoffs.setdefault(task, Backoff(self.role, "task_timeout"))
+        timeout = max(backoff.next_wait(), len(self.running) * self.options.work)
         self.running[task] = RunningTask(self.clock.now() + timeout, worker)
+
+    def forget(self, task: int) -> None:
+        """Stop the timeout of a task that is done."""
+        self.running.pop(task, None)
+        self.backoffs.pop(task, None)
 
     def pop_late(self) -> list[int]:
         """Remove and return the tasks that have missed their deadline."""

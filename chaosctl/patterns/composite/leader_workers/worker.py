@@ -10,6 +10,7 @@ assignments of one task, so that a worker can ignore an assignment that is repea
 
 from dataclasses import dataclass
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.role import Role
 from chaosctl.patterns.composite.leader_workers.protocol import (
     NO_FENCE,
@@ -40,7 +41,7 @@ class Worker(Role[LeaderWorkersOptions]):
         self.results: dict[int, HeldTask] = {held.task: held for held in self.store.scan("held/", HeldTask).values()}
         self.jobs: dict[int, Job] = {}  # By task, in the order in which they will run.
         self.is_working = False
-        self.spawn(self.resend_results)
+        self.report_all()
 
     def is_over(self, epoch: int) -> bool:
         """Return whether this worker has seen a higher epoch, and so accepts nothing from this one."""
@@ -56,6 +57,7 @@ class Worker(Role[LeaderWorkersOptions]):
                 job.epoch = epoch
             self.store.put("obeyed", (epoch, leader))
             self.emit(Obeyed(epoch=epoch, leader=leader), durable=True)
+            self.report_all()  # A backoff from the old leader's silence must not delay the new one.
         await self.store.sync("obeyed")
 
     async def on_assign(self, assign: Assign) -> None:
@@ -95,15 +97,20 @@ class Worker(Role[LeaderWorkersOptions]):
             self.results[task] = held
             if self.jobs[task] is job:  # Else it was assigned again during the sync.
                 del self.jobs[task]
-            await self.send(self.leader, Done(held=held))
+            self.spawn(self.report, held, self.epoch)
         self.is_working = False
 
-    async def resend_results(self) -> None:
-        """Repeat every result until the leader releases it."""
-        while True:
-            await self.sleep(self.options.retry)
-            for held in list(self.results.values()):
-                await self.send(self.leader, Done(held=held))
+    def report_all(self) -> None:
+        """Begin to report every result to the present leader."""
+        for held in self.results.values():
+            self.spawn(self.report, held, self.epoch)
+
+    async def report(self, held: HeldTask, epoch: int) -> None:
+        """Send a result to the leader of this epoch, and repeat it until that leader releases it."""
+        backoff = Backoff(self)
+        while self.results.get(held.task) is held and not self.is_over(epoch):
+            await self.send(self.leader, Done(held=held))
+            await backoff.sleep()
 
     async def on_release(self, release: Release) -> None:
         """Delete a result."""

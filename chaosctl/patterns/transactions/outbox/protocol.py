@@ -10,8 +10,17 @@ from typing import ClassVar
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Message, Timer
-from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Mode, Timeout
+from chaosctl.node.messages import Message
+from chaosctl.node.pattern import (
+    REQUEST_TIMEOUT_S,
+    BrokerKind,
+    BrokerSync,
+    Interval,
+    Mode,
+    RequestTimeout,
+    Retry,
+    Timeout,
+)
 from chaosctl.node.tables import Changes, Cursor
 from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
@@ -246,19 +255,21 @@ class OutboxOptions(AccountOptions, frozen=True):
     """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
     poll: Interval = 0.02
     """How often a node reads its message table."""
-    retry: Timeout = 0.1
+    retry: Retry = 0.1
     """Time until an unanswered message is sent again."""
-    max_tries: int = 5
+    tries: int = 5
     """Attempts after which a message is left to reconciliation."""
     reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""
+    request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
+    """How long a node waits for the answer to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
 
     @property
-    def forward_timer(self) -> Timer:
-        """How long a node waits for the answer to a request that it forwards."""
-        return Timer("retry", 2 * self.retry)
+    def reconcile_timeout(self) -> float:
+        """How long reconciliation waits for another node, in seconds."""
+        return 2 * self.retry
 
     @property
     def transit_timeout(self) -> float:

@@ -162,7 +162,7 @@ class Reconciler:
     async def read_receipts(self, ledger: Ledger) -> None:
         """Update the ledger from the inbox of its peer; raises RpcError if the peer does not answer."""
         request = Statement(since=ledger.receipts.cursor)
-        statement = await self.role.rpc(ledger.peer, request, self.options.forward_timer, StatementOk)
+        statement = await self.role.rpc(ledger.peer, request, self.options.reconcile_timeout, StatementOk)
         ledger.unmatched |= ledger.receipts.update(statement.receipts)
 
     # Messages without the right receipt.
@@ -196,7 +196,7 @@ class Reconciler:
             kind = classify_wrong_effects(receipt.effects, message.steps[0])
             self.role.emit(Discrepancy(gid=message.gid, kind=kind))
             request = Correct(gid=message.gid, effects=message.steps[0])  # The peer runs `apply_correction`.
-            await self.role.rpc(ledger.peer, request, self.options.forward_timer, Delivered)
+            await self.role.rpc(ledger.peer, request, self.options.reconcile_timeout, Delivered)
 
     async def apply_correction(self, request: Correct) -> None:
         """As the receiver, change the balances by the difference between the recorded and the right effects."""

@@ -9,7 +9,7 @@ A transfer from an account on n1 to an account on n2 takes three local transacti
 After a crash between two of them, the relay sends the message again, and the receipt prevents a second effect.
 
 The *relay* is a background task that sends what is in the outbox. A *step* is the part of a request that one node
-applies to its accounts, and a *gid* is the request's global ID. After `max_tries` attempts, the relay *parks* a
+applies to its accounts, and a *gid* is the request's global ID. After `tries` attempts, the relay *parks* a
 message: it moves it to `parked/`, and leaves it to reconciliation (reconciler.py).
 """
 
@@ -17,7 +17,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from chaosctl.node.clock import ForwardClock
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns.transactions import accounts
@@ -67,8 +67,7 @@ class ResourceManager(Role[OutboxOptions]):
         """Open the accounts at the first start, then start the relay and reconciliation."""
         self.holders = self.placement["resource-manager"]
         await accounts.open_accounts(self)
-        self.clock = ForwardClock(self)
-        self.sent_at: dict[str, float] = {}  # When each unconfirmed message was last sent, by gid.
+        self.backoffs: dict[str, Backoff] = {}  # Of each message that was sent and is not confirmed, by gid.
         self.spawn(self.relay)
         self.broker.subscribe(self.node_id, Deliver, self.try_to_consume)
         self.reconciler = Reconciler(self)
@@ -93,7 +92,7 @@ class ResourceManager(Role[OutboxOptions]):
         if first_node == self.node_id:
             await self.run_first_step(forward)
         else:
-            await self.rpc(first_node, forward, self.options.forward_timer, Taken)
+            await self.rpc(first_node, forward, self.timer("request_timeout"), Taken)
         await self.reply(request, accounts.success_reply(request))
 
     async def on_forward(self, forward: Forward) -> None:
@@ -160,19 +159,19 @@ class ResourceManager(Role[OutboxOptions]):
             async with self.database.transaction("scan") as transaction:
                 messages = await transaction.scan("outbox/", OutboxMessage)
             for message in messages.values():
-                sent_at = self.sent_at.get(message.gid)
-                if sent_at is None or self.clock.now() >= sent_at + self.options.retry:
-                    with suppress(LockTimeout):  # The next scan tries again.
+                backoff = self.backoffs.get(message.gid)
+                if backoff is None or backoff.is_due(self.options.poll):
+                    with suppress(LockTimeout):  # A later scan tries again.
                         await self.relay_one(message)
             await self.sleep(self.options.poll)
 
     async def relay_one(self, message: OutboxMessage) -> None:
         """Send a message. After too many attempts, park it for reconciliation."""
-        if message.gid in self.sent_at:
+        if message.gid in self.backoffs:
             if not await self.count_try(message):
                 return
             self.emit(Redelivered(message=message.gid, nth=message.tries + 1))
-        self.sent_at[message.gid] = self.clock.now()
+        self.backoffs.setdefault(message.gid, Backoff(self))
         await self.publish(message)
 
     async def publish(self, message: OutboxMessage) -> None:
@@ -200,7 +199,7 @@ class ResourceManager(Role[OutboxOptions]):
             if current is None:
                 return False
             current.tries += 1
-            if current.tries < self.options.max_tries:
+            if current.tries < self.options.tries:
                 await transaction.put(f"outbox/{message.gid}", current)
                 return True
             await transaction.delete(f"outbox/{message.gid}")
@@ -279,7 +278,7 @@ class ResourceManager(Role[OutboxOptions]):
                 await transaction.delete(f"parked/{gid}")
                 await transaction.put(f"sent/{gid}", message)
                 self.emit(MessageDone(message=gid), durable=True)
-        self.sent_at.pop(gid, None)
+        self.backoffs.pop(gid, None)
 
     # Reconciliation and audits.
 

@@ -1,0 +1,74 @@
+"""How long a node waits before it sends an unanswered message again: exponential backoff with jitter.
+
+A node cannot tell a lost message from one that waits in the queue of an overloaded node. If it repeated each message at
+a fixed interval, the copies would keep that queue full long after the overload has ended. So the waits double:
+
+    retry = 50 ms    wait 50 ms, send, wait 100 ms, send, wait 200 ms, send, wait 400 ms, send, wait 400 ms, ...
+
+They stop growing at some point, because the last wait of an outage delays the recovery. All but the first vary at
+random, so that messages which failed together are not repeated together. This follows gRPC's connection backoff.
+
+A heartbeat or the renewal of a lease must not back off, because its receiver takes silence for a failure. It need not
+either: there is one for each peer, however high the load is.
+"""
+
+from typing import Any
+
+from chaosctl.node.messages import Message, RpcError, Timer
+from chaosctl.node.role import MessageT, Role
+
+MAX_FACTOR = 8
+"""The waits stop doubling at this multiple of the first."""
+
+JITTER = 0.2
+"""The share by which a wait may be shorter or longer."""
+
+
+class Backoff:
+    """The waits between the tries of one message. The first is the role's `option`, which has the type `Retry`."""
+
+    def __init__(self, role: Role[Any], option: str = "retry", earlier_waits: int = 0) -> None:
+        self._role = role
+        self._option = option
+        self._factor: int = min(2**earlier_waits, MAX_FACTOR)
+        self._remaining = 0.0  # Of the present wait, in seconds.
+
+    def next_wait(self) -> float:
+        """Return for how many seconds to wait for the answer to this try."""
+        jitter = self._role.random.uniform(1 - JITTER, 1 + JITTER) if self._factor > 1 else 1
+        wait = self._role.timer(self._option, self._factor * jitter).seconds
+        self._factor = min(2 * self._factor, MAX_FACTOR)
+        return wait
+
+    async def sleep(self, at_most: float = float("inf")) -> None:
+        """Sleep until the next try, or for `at_most` seconds."""
+        await self._role.sleep(min(self.next_wait(), at_most))
+
+    async def rpc(self, dest: str, body: Message, answer: type[MessageT]) -> MessageT:
+        """Try a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.
+
+        An error may come back at once. The following try then sleeps first, or it would add to the other node's load.
+        """
+        if self._remaining:
+            await self._role.sleep(self._remaining)
+        timer = Timer(self._option, self.next_wait())
+        try:
+            return await self._role.rpc(dest, body, timer, answer)
+        except RpcError as error:
+            self._remaining = 0.0 if error.timer is timer else timer.seconds
+            raise
+
+    def is_due(self, elapsed: float) -> bool:
+        """Return whether to send again now, for a role that looks at all its unanswered messages at intervals.
+
+        `elapsed` is that interval in seconds, and the first call comes after the first try.
+        """
+        self._remaining = (self._remaining or self.next_wait()) - elapsed
+        if self._remaining < elapsed / 2:  # The next look would be further from the end of the wait.
+            self._remaining = 0.0
+        return not self._remaining
+
+
+def longest_wait_s(first_s: float) -> float:
+    """Return the longest time between two tries."""
+    return first_s * MAX_FACTOR * (1 + JITTER)
