@@ -167,3 +167,14 @@ def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, lat
     output = " ".join(CliRunner().invoke(app, ["run", "--simulate", str(file)]).stdout.split())
     assert "PASS" in output
     assert ("within a round trip of 240 ms between n1 and n3. Elections" in output) is is_warned
+
+
+@pytest.mark.parametrize("pattern", ["raft", "raft-election", "multi-paxos"])
+@pytest.mark.parametrize(("shortest", "longest"), [("60ms", "120ms"), ("400ms", "800ms")])
+def test_an_unset_maximum_follows_the_minimum(simulate, pattern, shortest, longest):
+    text = f'name = "e"\nduration = "1s"\ngrace = "0s"\nworkload.rate = 5\nsystem.pattern = "{pattern}"'
+    minimum = f"system.options.election_timeout_min={shortest}"
+
+    alone = simulate(text, overrides=[minimum])
+    with_maximum = simulate(text, overrides=[minimum, f"system.options.election_timeout_max={longest}"])
+    assert list(alone.recording.events) == list(with_maximum.recording.events) != []

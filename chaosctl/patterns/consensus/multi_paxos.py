@@ -600,7 +600,8 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     election_timeout_min: Timeout = 0.1
     """Shortest time without a message from the leader until a node tries to lead."""
     election_timeout_max: Timeout = 0.2
-    """Longest election timeout. Each node draws its timeout between the shortest and the longest."""
+    """Longest election timeout. Each node draws its timeout between the shortest and the longest. If you set only the
+    shortest, this is twice as long."""
     retry: Timeout = 0.05
     """Time until a command is submitted again."""
     request_timeout: Timeout = 0.4

@@ -505,7 +505,8 @@ class VoterOptions(Options, frozen=True):
     election_timeout_min: Timeout = 0.1
     """Shortest time without a heartbeat until a node starts an election. Use 10 to 20 message delays."""
     election_timeout_max: Timeout = 0.2
-    """Longest election timeout. Each node draws its timeout between the shortest and the longest."""
+    """Longest election timeout. Each node draws its timeout between the shortest and the longest. If you set only the
+    shortest, this is twice as long."""
     pre_vote: bool = True
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True
