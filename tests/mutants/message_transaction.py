@@ -81,9 +81,7 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="delivers-poison-for-ever",
-        edits=(
-            Edit("Broker.process_message", old="elif stored.tries < self.options.max_deliveries:", new="elif True:"),
-        ),
+        edits=(Edit("Broker.process_message", old="elif stored.tries < self.options.tries:", new="elif True:"),),
         check="nothing-left",
         schedule="message-transaction/poison",
     ),

@@ -21,7 +21,7 @@ CASES = [
     ("paxos", 'request_timeout = "1s"', "", 'proposers = "distinguished"'),
     ("split-brain", 'tie_breaker = "n1"', 'rule = "none"', ""),
     ("eventual", 'stamps = "wall"', 'conflict = "siblings"', ""),
-    ("eventual", 'handoff_retry = "1s"', "handoff = false", ""),
+    ("eventual", 'handoff_interval = "1s"', "handoff = false", ""),
     ("outbox", "units = 3", "", "items = 1"),
     ("outbox", 'broker_sync = "always"', "", 'broker = "redis"'),
     ("message-transaction", 'broker_sync = "always"', "", 'broker = "redis"'),
@@ -54,7 +54,7 @@ def test_an_override_of_the_option_itself_is_never_dropped():
 def test_advice_on_timeouts_names_no_option_that_the_file_may_not_set():
     slow_promises = 'network.links=[{ message = "promise", latency = "200ms" }]'
     advice = Timeouts(load_with("paxos", overrides=[slow_promises]), load_pattern("paxos")).advice
-    assert "retransmit" in advice
+    assert "retry" in advice
     assert "request_timeout" not in advice
 
 

@@ -69,9 +69,9 @@ def test_ack_during_a_repeated_commit_counts(simulate):
 
 def test_redelivery_during_parking_gets_all_attempts(simulate):
     transfer_ms = 200  # As in poison.toml.
-    max_deliveries = 5  # As in poison.toml.
+    tries = 5  # As in poison.toml.
     sync_ms = 100
-    slow_from_ms = transfer_ms + max_deliveries * RETRY_MS  # Parking starts a few message delays later.
+    slow_from_ms = transfer_ms + tries * RETRY_MS  # Parking starts a few message delays later.
     slow_disk = {"kind": "disk", "mode": "slow", "sync": f"{sync_ms}ms", "target": "n1"}
     faults = with_faults(
         slow_disk | {"at": f"{slow_from_ms}ms", "duration": f"{2 * sync_ms}ms"},

@@ -138,5 +138,5 @@ def test_hints_are_delivered(is_confirmed, events, expected):
 
 
 def test_hint_due_after_the_run_is_not_lost():
-    run = RecordingBuilder(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
+    run = RecordingBuilder(options={"handoff_interval": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
     assert run.message("n1", "n1", "hint_ok").check("hints-delivered").result == "unknown"

@@ -108,7 +108,7 @@ DEAD_LETTER = f"{THREE_DELIVERIES}; n1 dead_lettered message=g gid=g tries=3"
     ],
 )
 def test_deliveries_are_limited(events, verdict):
-    run = RecordingBuilder(events, options={"max_deliveries": 3})
+    run = RecordingBuilder(events, options={"tries": 3})
     assert run.check("nothing-left").result == verdict
 
 
