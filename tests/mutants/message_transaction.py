@@ -11,13 +11,7 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="delivers-once",
-        edits=(
-            Edit(
-                "Broker.process_message",
-                old='while (stored := self.store.get(f"message/{gid}", StoredMessage)) is not None:',
-                new='for stored in [self.store.get(f"message/{gid}", StoredMessage)]:',
-            ),
-        ),
+        edits=(Edit("Broker.deliver_until_answered", old="await backoff.sleep()", new="return"),),
         check="nothing-left",
         schedule="message-transaction/late-and-double",
     ),
@@ -69,9 +63,9 @@ MESSAGE_TRANSACTION = (
         name="drops-dead-letters",
         edits=(
             Edit(
-                "Broker.process_message",
-                old="await self.make_dead_letter(gid, stored)",
-                new="await self.mark_done(gid)",
+                "Broker.on_consume_failed",
+                old="await self.make_dead_letter(failed.gid, stored)",
+                new="await self.mark_done(failed.gid)",
             ),
         ),
         check="atomic-commit",
@@ -81,7 +75,7 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="delivers-poison-for-ever",
-        edits=(Edit("Broker.process_message", old="elif stored.tries < self.options.tries:", new="elif True:"),),
+        edits=(Edit("Broker.on_consume_failed", old="if stored.failures >= self.options.tries:", new="if False:"),),
         check="nothing-left",
         schedule="message-transaction/poison",
     ),
@@ -100,18 +94,5 @@ MESSAGE_TRANSACTION = (
         edits=(Edit("Broker.check", old="await self.send(producer, Check(gid=gid))", new="await self.mark_done(gid)"),),
         check="atomic-commit",
         schedule="message-transaction/no-check",
-    ),
-    # The broker saves a message again that was consumed while its commit was syncing.
-    Mutant(
-        pattern="message-transaction",
-        name="revives-finished-message",
-        edits=(
-            Edit(
-                "Broker.process_message", old="if stored.is_half or gid in self.committing:", new="if stored.is_half:"
-            ),
-            Edit("Broker.on_end", old='stored = self.store.get(f"message/{end.gid}", StoredMessage)', new="pass"),
-        ),
-        check="monotone-states",
-        schedule="message-transaction/slow-commit",
     ),
 )

@@ -14,7 +14,7 @@ ORDERS = (
         edits=(
             Edit(
                 "Storefront.reserve",
-                old="await self.sleep(self.options.request_timeout)",
+                old="self.emit(AskedAgain(order=number))",
                 new='order.asked = self.random.choice(self.placement["stock"])',
             ),
         ),
@@ -57,7 +57,7 @@ ORDERS = (
     Mutant(
         pattern="orders",
         name="gives-up-charging",
-        edits=(Edit("Storefront.charge", old="await self.sleep(self.options.request_timeout)", new="return"),),
+        edits=(Edit("Storefront.charge", old="continue", new="return"),),
         check="orders-settled",
         schedule="orders/till-unreachable",
     ),

@@ -14,8 +14,8 @@ OUTBOX = (
         edits=(
             Edit(
                 "ResourceManager.relay",
-                old="if sent_at is None or self.clock.now() >= sent_at + self.options.retry:",
-                new="if sent_at is None:",
+                old="if backoff is None or backoff.is_due(self.options.poll):",
+                new="if backoff is None:",
             ),
         ),
         check="eventual-atomicity",

@@ -39,7 +39,7 @@ SAGA = (
     Mutant(
         pattern="saga",
         name="timeout-counts-as-yes",
-        edits=(Edit("Orchestrator.execute", old="await self.sleep(self.options.retry)", new="return None"),),
+        edits=(Edit("Orchestrator.execute", old="last_error = error", new="return None"),),
         check="eventual-atomicity",
         schedule="saga/late-and-double",
     ),

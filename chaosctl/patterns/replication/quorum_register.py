@@ -139,6 +139,8 @@ class Round:
     """The message of the second phase, once that has begun."""
     stored_at: set[str] = field(default_factory=set)
     """The replicas that have answered the second phase."""
+    expired_waits: int = 0
+    """How often this round has waited for a quorum in vain."""
 
 
 class Replica(Role["RegisterOptions"]):
@@ -177,13 +179,19 @@ class Replica(Role["RegisterOptions"]):
         return round_
 
     async def retransmit(self, round_: Round) -> None:
-        """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
+        """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up.
+
+        Each try costs every replica two messages, so five tries of each round would sustain an overload. A new round
+        therefore continues the backoff of the oldest one, as TCP does for its next segment (Karn's algorithm).
+        """
         deadline = self.now() + self.options.request_timeout
-        backoff = Backoff(self)
+        oldest = next(iter(self.rounds.values()), round_)
+        backoff = Backoff(self, earlier_waits=oldest.expired_waits)
         while round_.number in self.rounds and self.now() < deadline:
             for node in self.nodes:
                 await self.send_phase(node, round_)
             await backoff.sleep(at_most=deadline - self.now())
+            round_.expired_waits += 1
 
         if self.rounds.pop(round_.number, None):
             # The first phase changes nothing, so the client can be told that its request failed. Once the second phase

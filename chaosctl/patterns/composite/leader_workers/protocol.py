@@ -428,7 +428,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """Maximum number of tasks in one assignment."""
     task_timeout: Retry = 0.15
     """Time until an unfinished task goes to another worker. A backlog extends it, and so does each further try."""
-    retry: Retry = 0.05
+    retry: Retry = 0.1
     """Time until an unanswered message is sent again."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a node waits for the answer to a request that it forwards."""
