@@ -1,4 +1,4 @@
-"""When the operations of an open loop are due.
+"""When the operations of an open loop are due, and at which client.
 
 The times depend on the seed alone, and not on the system's answers. A load generator that waits for answers sends least
 while the system is at its worst, and so hides the outage that it should measure. Gil Tene calls this coordinated
@@ -9,15 +9,18 @@ position 250 is due when the rate, added up over time, has reached 250 arrivals.
 change of time, even while its rate changes (E. Çinlar, "Introduction to Stochastic Processes", 1975, chapter 4).
 """
 
-from collections.abc import Iterator
-from itertools import accumulate, count
+from collections.abc import Iterator, Sequence
+from itertools import accumulate, count, cycle
 from math import sqrt
 from random import Random
+from typing import TypeVar
 
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.support.units import NS_PER_S, to_ns
 
 ARRIVALS_PER_BLOCK = 4
+
+T = TypeVar("T")
 
 
 def arrival_times(settings: WorkloadTable, rate: float, random: Random) -> Iterator[int]:
@@ -45,6 +48,18 @@ def arrival_times(settings: WorkloadTable, rate: float, random: Random) -> Itera
         mean_gap_ns = 1 / rate * NS_PER_S
         yield start_ns + round((position - earlier_arrivals) * mean_gap_ns)
         position = next(positions)
+
+
+def arrival_clients(settings: WorkloadTable, clients: Sequence[T], random: Random) -> Iterator[T]:
+    """Yield the client of each operation, for ever. Neighbours in `clients` must be at different nodes.
+
+    Independent users do not take turns. If they did, a read would almost never reach the node of the write just before
+    it, and so be stale too often. Only the operations of one burst still go to neighbours.
+    """
+    if settings.arrivals == "even":
+        return cycle(clients)
+    firsts = (random.randrange(len(clients)) for _ in count())
+    return (clients[(first + offset) % len(clients)] for first in firsts for offset in range(settings.burst))
 
 
 def _even_positions(random: Random) -> Iterator[float]:
