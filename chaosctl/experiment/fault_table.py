@@ -125,6 +125,8 @@ class FaultTable(Table):
     """Whether it can affect a single message inside a TCP stream."""
     cuts_links: ClassVar[bool] = False
     """Whether it blocks whole links, and lists them in the recording."""
+    reorders_links: ClassVar[bool] = False
+    """Whether its purpose is to let messages overtake each other on a link, which `network.ordered` rules out."""
     is_instant: ClassVar[bool] = False
     """Whether it has no length of its own: it ends as soon as it is applied, or as the actions that it begins."""
     program_keys: ClassVar[tuple[str, ...]] = ()

@@ -8,6 +8,8 @@ Regions are no second mechanism. `round_trips = { us.eu = "80ms" }` becomes two 
     { from = "us", to = "eu", latency = "40ms" }
     { from = "eu", to = "us", latency = "40ms" }
 
+With `jitter = "5ms"`, the latency of these rules is uniform between 35 ms and 45 ms.
+
 A client is where its *home* is. That is a serving node, or else the name of a region that has no serving node.
 """
 
@@ -16,7 +18,7 @@ from math import lcm
 from typing import NamedTuple
 
 from chaosctl.experiment.latency import typical_s
-from chaosctl.experiment.model import MAX_NODES, Constant, LinkRule, NetworkTable, means_clients
+from chaosctl.experiment.model import MAX_NODES, Constant, Latency, LinkRule, NetworkTable, Uniform, means_clients
 
 
 class End(NamedTuple):
@@ -124,7 +126,9 @@ class Topology:
 def _rules_between_regions(network: NetworkTable) -> Iterator[LinkRule]:
     for region, seconds_by_region in network.round_trips.items():
         for other, seconds in seconds_by_region.items():
-            one_way = Constant.model_construct(mean=seconds / 2)
+            one_way: Latency = Constant.model_construct(mean=seconds / 2)
+            if network.jitter:
+                one_way = Uniform.model_construct(min=seconds / 2 - network.jitter, max=seconds / 2 + network.jitter)
             yield LinkRule.model_construct(source=region, dest=other, latency=one_way)
             yield LinkRule.model_construct(source=other, dest=region, latency=one_way)
 

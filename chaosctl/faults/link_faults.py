@@ -406,6 +406,7 @@ class Reorder(LinkFault):
     """Delays some messages by up to `window`, so that later ones overtake them."""
 
     needs_packets = True
+    reorders_links = True
 
     kind: Literal["reorder"] = "reorder"
     probability: Share = Field(0.5, gt=0, le=1)

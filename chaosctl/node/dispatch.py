@@ -24,9 +24,10 @@ Validation calls `handler_table` too, and so reports a malformed handler before 
 from __future__ import annotations
 
 import inspect
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import copy_context
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
@@ -203,6 +204,36 @@ class Dispatcher:
             self._events.count_dropped("a message was refused that has no msg_id to answer to")
         else:
             self._transmit(self._encoder.encode_reply(src, error, msg_id))
+
+
+class OrderedDispatcher(Dispatcher):
+    """Keeps the order of the input up to the handlers, and to the tasks that wait for replies.
+
+    A scheduler runs the tasks that are ready together in any order, which would swap two messages that an ordered link
+    has delivered at once. But it finishes each such round before the next. So we route only one message per round.
+    """
+
+    def __init__(self, node: Incarnation, roles: Mapping[str, Role], control_handlers: ControlHandlers) -> None:
+        super().__init__(node, roles, control_handlers)
+        self._turns: deque[Callable[[], None]] = deque()
+
+    def open(self) -> None:
+        backlog, self.backlog = self.backlog or [], None
+        if backlog and not self._turns:
+            self._spawn(self._context, self._take_turn)
+        # The backlog is older than the lines that still wait for their turn.
+        self._turns.extendleft(partial(self.submit, *waiting) for waiting in reversed(backlog))
+
+    def receive(self, line: bytes) -> None:
+        if not self._turns:
+            self._spawn(self._context, self._take_turn)
+        self._turns.append(partial(super().receive, line))
+
+    async def _take_turn(self) -> None:
+        self._turns[0]()
+        self._turns.popleft()  # Only now: while a turn is in the queue, nobody starts a second task for the next one.
+        if self._turns:
+            self._spawn(self._context, self._take_turn)
 
 
 # Finding the handlers.

@@ -55,7 +55,7 @@ Tolerated = Literal[
     "crash-all",  # Any nodes crash, also all at once. They keep what they have synced.
     "partition",
     "loss",
-    "delay",  # Messages between nodes are late, and overtake each other.
+    "delay",  # Messages between nodes are late, and overtake each other unless links are ordered.
     "duplicate",
     "duplicate-request",  # A client's request arrives twice.
     "pause",
@@ -180,6 +180,8 @@ class Pattern:
     """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
     tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
     """The faults under which it claims to pass its checks. `sweep --swarm` brings no others."""
+    ordered_links: bool = False
+    """Whether it relies on links that keep their order, as chain replication does. This sets `network.ordered`."""
     swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
     """Values that `sweep --swarm` tries for keys that the file leaves open: `{"system.options.batch": [1, 200]}`."""
 

@@ -377,6 +377,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "leader_changes": sum(result.leader_changes for result in state.results),
         "never_occurred": state.never_occurred(),
         "not_tolerated": _not_tolerated(state),
+        "ordered_links": _has_ordered_links(state),
         "metrics": _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "client_kind": state.experiment.client_kind,
@@ -392,6 +393,11 @@ def _system_text(state: Sweep) -> str:
     text = state.experiment.system.text()
     is_chosen = state.options.swarm and "system.nodes" in (*state.experiment.swarm, *state.offers)
     return text.rpartition(", ")[0] if is_chosen else text
+
+
+def _has_ordered_links(state: Sweep) -> bool:
+    is_chosen = state.options.swarm and "network.ordered" in (*state.experiment.swarm, *state.offers)
+    return bool(state.experiment.network.ordered) and not is_chosen
 
 
 def _not_tolerated(state: Sweep) -> list[str]:

@@ -1,4 +1,4 @@
-"""Semantic checks of `network.regions`, `network.round_trips` and `workload.regions`."""
+"""Semantic checks of `network.regions`, `network.round_trips`, `network.jitter` and `workload.regions`."""
 
 import re
 from itertools import combinations
@@ -7,6 +7,7 @@ from chaosctl.experiment.model import is_client
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import FOLLOWER, RESERVED_NODE_NAMES, Scope
+from chaosctl.experiment.values import duration_text
 
 REGIONS: KeyPath = ("network", "regions")
 ROUND_TRIPS: KeyPath = ("network", "round_trips")
@@ -30,6 +31,7 @@ def check_regions(scope: Scope) -> None:
             scope.diagnostics.add((*REGIONS, region), problem, at_key=True)
     _check_nodes(scope)
     _check_round_trips(scope)
+    _check_jitter(scope)
 
     workload = scope.experiment.workload
     for number, region in enumerate(workload.regions):
@@ -97,3 +99,15 @@ def _check_round_trips(scope: Scope) -> None:
     if missing and not diagnostics.has_error_at(*ROUND_TRIPS) and not diagnostics.has_error_at(*REGIONS):
         problem = f'has no round trip for {join_names(missing)}. Add {missing[0]} = "80ms" to network.round_trips.'
         diagnostics.add(ROUND_TRIPS if network.round_trips else REGIONS, problem, at_key=True)
+
+
+def _check_jitter(scope: Scope) -> None:
+    network, path = scope.experiment.network, ("network", "jitter")
+    if network.jitter is None or any(scope.diagnostics.has_error_at(*each) for each in (REGIONS, ROUND_TRIPS)):
+        return
+    round_trips_s = [seconds for by_region in network.round_trips.values() for seconds in by_region.values()]
+    if not round_trips_s:
+        example = 'latency = { distribution = "uniform", min = "1ms", max = "5ms" }'
+        scope.diagnostics.add(path, f"needs network.round_trips. Without regions, write {example}.", at_key=True)
+    elif network.jitter > (limit_s := min(round_trips_s) / 2):
+        scope.diagnostics.add(path, f"must be at most {duration_text(limit_s)}, half of the shortest round trip.")

@@ -7,6 +7,9 @@ arrives. A partition therefore also drops the messages that are in transit when 
 Suppose that a partition and a delay both select a message. The partition is a *cut*, an effect that drops all it
 selects, so it decides alone. The `Delivery` has its number in faults.jsonl (`Effect.occurrence`), for the message log.
 
+With `network.ordered`, no message overtakes another on its link. It waits behind any earlier one that is slow or held,
+whatever their types are (head-of-line blocking). A lost message blocks nothing, so it leaves a gap.
+
 Programs that talk over TCP need two additions. The TCP proxy, which forwards their connections, calls `intercept` for
 each message that it recognises in a stream. And a run may have a `PacketNetwork`, a process that forwards the IP
 packets between nodes. This class then passes each effect on to that process.
@@ -47,6 +50,9 @@ class Network:
         self.topology = self._links.topology
         self._random = random
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
+        self._is_ordered = bool(table.ordered)
+        self._last_arrival_ns: dict[LinkEnds, int] = {}  # Of each ordered link on which a message has ever waited.
+        self._holders: dict[LinkEnds, Effect] = {}  # The one effect that has all held messages of an ordered link.
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []  # A subset of the effects.
         self._packet_network: PacketNetwork | None = None
@@ -83,14 +89,14 @@ class Network:
         """Decide whether and when a message that is sent now arrives."""
         if self._effects and message.source != message.dest:  # No fault separates a node from itself.
             effects = [effect for effect in self._effects if effect.selects(message)]
-            if effects:
+            if effects or (message.source, message.dest) in self._holders:
                 return self._apply_effects(message, now_ns, effects)
 
         link = self._links[message.source, message.dest, message.type]
-        if link.fixed_ns is not None:
+        if link.fixed_ns is not None and not self._is_ordered:
             return Delivery((now_ns + link.fixed_ns,))
         times = link.arrival_times(now_ns, self._random)
-        return Delivery(tuple(times)) if times else Delivery((), dropped="loss")
+        return Delivery(self._in_order(message, times, now_ns)) if times else Delivery((), dropped="loss")
 
     def intercept(self, labelled: LabelledMessage) -> int | None:
         """Apply the effects that aim at a message inside a TCP stream. Return its delay in ns, or None for a reset.
@@ -202,6 +208,7 @@ class Network:
         self._effects.remove(effect)
         if effect.cut:
             self._cuts.remove(effect)
+        self._holders = {ends: holder for ends, holder in self._holders.items() if holder is not effect}
         return [(held.message, self._release(held, effect, now_ns)) for held in effect.held_messages]
 
     def _release(self, held: HeldMessage, held_by: Effect, now_ns: int) -> Delivery:
@@ -233,8 +240,12 @@ class Network:
             self._notify_spent(effects)
             return self._drop(RESET, resetting)
 
-        holding = next((effect for effect in effects if effect.held), None)
+        ends = (message.source, message.dest)
+        holding = self._holders.get(ends) or next((effect for effect in effects if effect.held), None)
         if holding is not None:  # No effect is spent yet: the message comes back to them when it is released.
+            if self._is_ordered:
+                self._holders[ends] = holding
+                self._last_arrival_ns.setdefault(ends, now_ns)
             if message.id != NOT_KEPT:
                 holding.held_messages.append(HeldMessage(message, effects))
             holding.affected_count += 1
@@ -267,11 +278,24 @@ class Network:
         self._notify_spent(effects)
 
         return Delivery(
-            deliver_at=tuple(times),
+            deliver_at=self._in_order(message, times, now_ns),
             dropped=None if times else "loss",
             faults=tuple(faults),
             body_changes=tuple(effect for effect in effects if effect.change is not None),
         )
+
+    def _in_order(self, message: MessageInTransit, times_ns: list[int], now_ns: int) -> tuple[int, ...]:
+        """Return the arrival times of a message. On an ordered link, none is before that of an earlier message."""
+        if not self._is_ordered or not times_ns:
+            return tuple(times_ns)
+        ends = (message.source, message.dest)
+        if ends not in self._last_arrival_ns and max(times_ns) <= now_ns:
+            return tuple(times_ns)
+        # Never now: the caller would deliver it at once, before an earlier one whose timer is due but has not fired.
+        earliest_ns = max(self._last_arrival_ns.get(ends, 0), now_ns + 1)
+        ordered_ns = tuple(max(time_ns, earliest_ns) for time_ns in times_ns)
+        self._last_arrival_ns[ends] = max(ordered_ns)
+        return ordered_ns
 
     def _cuts_of(self, message: MessageInTransit) -> list[Effect]:
         return [cut for cut in self._cuts if cut.matches(message.source, message.dest, message.type)]

@@ -146,6 +146,8 @@ def coverage(document: SweepDocument) -> Iterator[str]:
     for kind, names in document["never_occurred"].items():
         if names:
             yield f"{printable(kind.capitalize())} that never occurred: {', '.join(map(printable, names))}"
+    if document["ordered_links"]:
+        yield "Reordering was not tried, because the links keep their order (network.ordered)."
     if untried := document["not_tolerated"]:
         yield printable(f"Not added, because Pattern.tolerates does not name them: {', '.join(untried)}")
 

@@ -26,6 +26,7 @@ LISTS_TO_SHORTEN: tuple[KeyPath, ...] = (
 
 KEYS_TO_RESET: tuple[KeyPath, ...] = (
     ("network", "latency"),
+    ("network", "jitter"),
     ("network", "loss"),
     ("network", "duplicate"),
     ("disk", "sync"),

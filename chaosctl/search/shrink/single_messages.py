@@ -87,7 +87,7 @@ def has_random_messages(experiment: Experiment) -> bool:
     """Return whether chance decides if or when some messages arrive."""
     rules: list[NetworkTable | LinkRule] = [experiment.network, *experiment.network.links]
     has_chance = any(0 < (share or 0) < 1 for rule in rules for share in (rule.loss, rule.duplicate))
-    has_jitter = any(not isinstance(rule.latency, Constant | None) for rule in rules)
+    has_jitter = bool(experiment.network.jitter) or any(not isinstance(rule.latency, Constant | None) for rule in rules)
     return has_chance or has_jitter or any(map(_is_random, experiment.faults))
 
 
@@ -99,7 +99,7 @@ def with_constant_latency(experiment: Experiment) -> Experiment:
             return rule
         return rule.model_copy(update={"latency": Constant.model_construct(mean=round(typical_s(rule.latency), 6))})
 
-    network = constant(experiment.network)
+    network = constant(experiment.network).model_copy(update={"jitter": None})
     if network.links:
         network = network.model_copy(update={"links": [constant(rule) for rule in network.links]})
     return experiment.model_copy(update={"network": network})
@@ -136,7 +136,8 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
             faults.append(Duplicate(**keys))
 
     kept = [fault for fault in experiment.faults if not _is_replaced(fault)]
-    network = NetworkTable.model_construct(latency=Constant.model_construct(mean=latency_ns / NS_PER_S))
+    latency = Constant.model_construct(mean=latency_ns / NS_PER_S)
+    network = NetworkTable.model_construct(latency=latency, ordered=experiment.network.ordered)
     return experiment.model_copy(update={"network": network, "faults": [*kept, *faults[-MAX_FAULTS:]]})
 
 

@@ -3,6 +3,7 @@
     scope.py            the nodes, a small script for the clients, and the bounds
     machine.py          one node, which moves only when it gets an input
     model.py            each node as a state machine, whose states `fingerprint.py` tells apart
+    order.py            which message may arrive next, if links keep their order
     exhaustive.py       every run of those state machines within the bounds. Start here.
     walks.py            random runs, which go deeper and prove nothing. `coverage.py` guides them.
     observations.py     the recording of a run, and what the checks say about it

@@ -54,7 +54,7 @@ def steps_of(model: Model, path: Trace) -> list[Step]:
 
     def note_sent(messages: Sequence[int]) -> None:
         for number in messages:
-            deliveries[number].append(delivery_of(decode_envelope(model.lines[number]), copies))
+            deliveries[number].append(delivery_of(decode_envelope(model.messages[number].line), copies))
 
     note_sent(range(len(model.scope.requests)))
     steps: list[Step] = []
@@ -103,6 +103,19 @@ def shrinking(
                 break
             yield run
     yield run
+
+
+def gap_in(scope: Scope, found: JudgedRun) -> Step | None:
+    """Return the step that would have delivered the first message which an ordered link has skipped, if one has."""
+    if not scope.has_ordered_links:
+        return None
+    run = LiveRun(scope, found.seed)
+    run.play(found.steps)
+    for message in run.messages:
+        last_number = run.machines[message.step.node].order.arrived[message.step.sender]
+        if message.position and not message.arrivals and message.position.number < last_number:
+            return message.step
+    return None
 
 
 def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> tuple[Path, VerdictDocument]:

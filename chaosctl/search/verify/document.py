@@ -12,7 +12,7 @@ from chaosctl.analysis.history.files.search_documents import FinishedBounds, Ver
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.search.verify import Verification
-from chaosctl.search.verify.counterexample import JudgedRun, write_run
+from chaosctl.search.verify.counterexample import JudgedRun, gap_in, write_run
 from chaosctl.search.verify.scope import ClientRequest, Scope
 from chaosctl.support.errors import ExitCode
 
@@ -38,8 +38,10 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         exit_code = exit_code_for(verdict, expected)
     else:
         folder, run_verdict = write_run(scope, found.seed, found.steps, results)
-        violation = Violation(violates=sorted(found.violated), why=run_verdict.why, steps=found.steps, run=str(folder))
         verdict, why, exit_code = Verdict.FAIL, run_verdict.why, ExitCode(run_verdict.exit_code)
+        if lost := gap_in(scope, found):  # Its steps alone would look as if the order had been ignored.
+            why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
+        violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
         why_unknown = why_not_blamed(scope, found)
         if run_verdict.verdict is not Verdict.FAIL:
             why_unknown = (
@@ -143,7 +145,9 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield f'At most {scope.limits.crashes} of the nodes crashed, because `Pattern.tolerates` lacks "crash-all".'
     if scope.requests and "duplicate-request" not in scope.pattern.tolerates:
         yield 'Each request of a client arrived once, because `Pattern.tolerates` lacks "duplicate-request".'
-    if not scope.may_duplicate(scope.nodes[0]):
+    if scope.has_ordered_links:
+        yield from _held_fixed_by_order(scope)
+    elif not scope.may_duplicate(scope.nodes[0]):
         yield 'No node received two equal messages from another, because `Pattern.tolerates` lacks "duplicate".'
     else:
         yield "A message that equals an earlier one counted as a duplicate, even if its node had sent both."
@@ -155,6 +159,15 @@ def _held_fixed(search: Verification) -> Iterator[str]:
     yield "No disk lost what it had synced, and no operator stepped in."
     if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:
         yield "The faults and thresholds of the file were not used, because the search chooses each step itself."
+
+
+def _held_fixed_by_order(scope: Scope) -> Iterator[str]:
+    yield "Reordering was not tried, because the links keep their order (network.ordered)."
+    if not scope.may_lose:
+        yield 'A link skipped messages only after a crash, because `Pattern.tolerates` lacks "loss" and "partition".'
+    if not scope.may_duplicate(scope.nodes[0]):
+        yield 'No message of a node arrived twice, because `Pattern.tolerates` lacks "duplicate".'
+    yield "Each resend or repeated answer was a new message, so its timer or duplicate counted towards the bounds."
 
 
 def _request_text(request: ClientRequest) -> str:

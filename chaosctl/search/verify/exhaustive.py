@@ -3,6 +3,7 @@
 As in Lamport's specification of Paxos, the network is the set of all messages that were ever sent. Each of them may
 arrive at any later time, or never, which covers loss, delay and reordering. A step of one node therefore never
 prevents a step of another, and three reductions follow from that. None of them loses anything that a check could read.
+They also hold if links keep their order, because that order is a part of the nodes' states (order.py).
 
 1. A transition is *silent* if it sends nothing new, and no check reads of it, as when a proposer counts its first
    promise. No other node can tell when it happened. So the search takes only *moves*: any silent transitions of one
@@ -168,6 +169,8 @@ class Memo:
 
     def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Yield the transitions that begin with an input, except for one that does nothing at all."""
+        if taken >= 0 and not state.order.may_arrive(self.model.messages[taken].position):
+            return
         if self.model.scope.table.reductions and self.model.react(state, taken).only_ends_a_task:
             return
         nothing_yet = Transition((), 1 << taken if taken >= 0 else 0, state, 0, (), CRASH if taken == RESTART else 0)

@@ -20,6 +20,7 @@ from chaosctl.node.stepper import Timer
 from chaosctl.runner.cluster.router import Envelope, decode_envelope, decode_header, sent_row
 from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
 from chaosctl.search.verify.observations import STEP_NS, Observation, RunLog, observation_in
+from chaosctl.search.verify.order import Position
 from chaosctl.search.verify.scope import Scope
 
 _ID_FIELD = re.compile(r',"(?:msg_id|in_reply_to)":\d+')
@@ -34,6 +35,7 @@ class SentMessage:
     line: bytes
     id: int = 0
     """Its ID in the message log. A client's request gets it when it first arrives."""
+    position: Position | None = None
     arrivals: int = 0
 
 
@@ -101,6 +103,10 @@ class LiveRun:
             syncs = step.syncs if has_left_a_sync else None
             self.steps.append(msgspec.structs.replace(taken, syncs=syncs, time_ns=self.log.now_ns))
 
+    def may_arrive(self, message: SentMessage) -> bool:
+        """Return whether the order of its link lets a message arrive now."""
+        return self.machines[message.step.node].order.may_arrive(message.position)
+
     def route(self, node: str, line: bytes) -> bytes | None:
         """Record a line of a node. Return the line to deliver if it is a message to that node itself."""
         envelope = decode_envelope(line)
@@ -142,9 +148,11 @@ class LiveRun:
         similar = self._by_link_and_type[step.sender, step.node, step.name]
         equal = [message for message in similar if message.step.body == step.body]
         best = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
+        best = list(filter(self.may_arrive, best))
         if not best or (best[-1].arrivals and not self.scope.may_duplicate(step.sender)):
             return None
         message = best[-1]
+        machine.order.note_arrival(message.position)
         if not message.id:
             self.log.now_ns += STEP_NS
             self.log.add(step.node, Observation("request", step.sender))
@@ -166,7 +174,9 @@ class LiveRun:
     def _offer(self, envelope: Envelope, line: bytes, message_id: int) -> None:
         step = delivery_of(envelope, self._copies)
         if step.name not in self.scope.table.lost or step.sender in self.scope.requests:
-            self.messages.append(SentMessage(step, line, message_id))
+            sender = self.machines.get(step.sender)
+            position = sender.order.next_position(step.sender, step.node) if sender else None
+            self.messages.append(SentMessage(step, line, message_id, position))
             self._by_link_and_type[step.sender, step.node, step.name].append(self.messages[-1])
 
     def _record_sent(self, envelope: Envelope) -> bytes:

@@ -12,6 +12,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.stepper import ForeignAwait, ParkingLot, Stepper, Timer
 from chaosctl.runner.cluster.members import INIT_CLIENT
 from chaosctl.runner.runtimes.guard import NotInSimulationError, current_node
+from chaosctl.search.verify.order import LinkOrder
 from chaosctl.search.verify.scope import CannotVerify, Scope
 from chaosctl.support.error_messages import blame, summarize
 from chaosctl.support.errors import RunError
@@ -37,6 +38,7 @@ class Machine:
         self.scheduler = Stepper(self.note_timer)
         self.durable: dict[str, bytes] = {}
         self.sync_waiters = ParkingLot()
+        self.order = LinkOrder(scope)
         self.incarnation = -1
         self.has_failed = False
         self._settings = settings
@@ -63,6 +65,8 @@ class Machine:
     def restart(self) -> None:
         """Start the node. If it runs, crash it first, so that it loses all that it has not synced."""
         self.close()
+        if self.incarnation >= 0:
+            self.order.note_crash()
         self.incarnation += 1
         self.has_failed = False
         self.scheduler = Stepper(self.note_timer)

@@ -26,6 +26,7 @@ from chaosctl.runner.cluster.router import decode_envelope, decode_header
 from chaosctl.search.verify.fingerprint import SharedVariables, fingerprint
 from chaosctl.search.verify.machine import Machine, timer_length_ns
 from chaosctl.search.verify.observations import Observation, observation_in
+from chaosctl.search.verify.order import Position
 from chaosctl.search.verify.scope import CannotVerify, Scope
 
 Input = int
@@ -41,16 +42,24 @@ _FIRST_AUDIT_ID = 77_000_000_000_000
 _AUDIT_ID = re.compile(rb"77000000000\d\d\d")
 
 
+class ModelMessage(NamedTuple):
+    """A message to another node, or a request of a client. On an ordered link, two equal lines are two messages."""
+
+    line: bytes
+    position: Position | None = None
+
+
 class NodeState:
     """A state of one node, with the reactions to the inputs that were tried in it."""
 
-    __slots__ = ("inputs", "is_syncing", "lasting", "node", "reactions", "timers", "wait_count")
+    __slots__ = ("inputs", "is_syncing", "lasting", "node", "order", "reactions", "timers", "wait_count")
 
     def __init__(self, machine: "ModelMachine", inputs: tuple[Input, ...]) -> None:
         self.node = machine.name
         self.inputs = inputs
         """One way to get here."""
         self.lasting = machine.lasting_fingerprint()
+        self.order = machine.order.copy()
         self.is_syncing = machine.is_syncing
         self.timers = tuple(function for function, _ in machine.timers())
         """The function that waits for each timer."""
@@ -74,8 +83,8 @@ class Model:
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self.shared_variables = SharedVariables(scope)
-        self.lines: list[bytes] = []
-        """By the number of the message. The requests of the clients come first."""
+        self.messages: list[ModelMessage] = []
+        """By their numbers. The requests of the clients come first."""
         self.inboxes = dict.fromkeys(scope.nodes, 0)
         self.outboxes = dict.fromkeys([*scope.nodes, *scope.requests], 0)
         self.arrives_once = 0
@@ -83,12 +92,12 @@ class Model:
         self.reads_clock = False
         self.draws_numbers = False
         self.unstarted = {node: NodeState(ModelMachine(self, node), ()) for node in scope.nodes}
-        self._numbers: dict[bytes, int] = {}
+        self._numbers: dict[ModelMessage, int] = {}
         self._states: dict[bytes, NodeState] = {}
         self._restarts: dict[bytes, Reaction] = {}
         self._last_used: tuple[NodeState, ModelMachine] | None = None
         for request in scope.requests.values():
-            self._number_of(request.line)
+            self._number_of(ModelMessage(request.line))
 
     def react(self, state: NodeState, taken: Input) -> Reaction:
         """Return what a node does with an input, and run its code if that is not known yet. Raises CannotVerify."""
@@ -115,8 +124,8 @@ class Model:
                 if not state.reactions:
                     return
                 taken, expected = random.choice(list(state.reactions.items()))
-                lines, observations = machine.take(taken)
-                has_same_messages = set(lines) == {self.lines[number] for number in expected.messages}
+                messages, observations = machine.take(taken)
+                has_same_messages = set(messages) == {self.messages[number] for number in expected.messages}
                 if not (has_same_messages and sorted(observations) == sorted(expected.observations)):
                     raise self._hidden_state(state, taken)
                 self._require_same_waits(machine, state, taken)
@@ -132,13 +141,13 @@ class Model:
     def _try(self, state: NodeState, taken: Input) -> Reaction:
         machine = self._machine_in(state)
         without_timer = machine.fingerprint(without=taken) if taken <= FIRST_TIMER else None
-        lines, observations = machine.take(taken)
+        messages, observations = machine.take(taken)
         key = machine.fingerprint()
         if key not in self._states:
             self._states[key] = NodeState(machine, (*state.inputs, taken))
         self._last_used = self._states[key], machine
-        only_ends_a_task = key == without_timer and not lines and not observations
-        return Reaction(self._states[key], tuple(map(self._number_of, lines)), tuple(observations), only_ends_a_task)
+        only_ends_a_task = key == without_timer and not messages and not observations
+        return Reaction(self._states[key], tuple(map(self._number_of, messages)), tuple(observations), only_ends_a_task)
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
@@ -160,7 +169,7 @@ class Model:
 
     def _hidden_state(self, state: NodeState, taken: Input) -> CannotVerify:
         if taken >= 0:
-            place = f'to the message "{decode_header(decode_envelope(self.lines[taken]).body).type}"'
+            place = f'to the message "{decode_header(decode_envelope(self.messages[taken].line).body).type}"'
         elif taken <= FIRST_TIMER:
             place = f"to the timer in {state.timers[FIRST_TIMER - taken]}"
         else:
@@ -170,17 +179,17 @@ class Model:
             "that the search cannot see, such as a variable of a library, the order of a set, or the msg_id of a send."
         )
 
-    def _number_of(self, line: bytes) -> int:
-        if line not in self._numbers:
-            envelope = decode_envelope(line)
-            bit = 1 << len(self.lines)
+    def _number_of(self, message: ModelMessage) -> int:
+        if message not in self._numbers:
+            envelope = decode_envelope(message.line)
+            bit = 1 << len(self.messages)
             self.inboxes[envelope.dest] |= bit
             self.outboxes[envelope.src] |= bit
             if not self.scope.may_duplicate(envelope.src):
                 self.arrives_once |= bit
-            self._numbers[line] = len(self.lines)
-            self.lines.append(line)
-        return self._numbers[line]
+            self._numbers[message] = len(self.messages)
+            self.messages.append(message)
+        return self._numbers[message]
 
 
 class ModelCalls(RoleCalls):
@@ -260,12 +269,12 @@ class ModelMachine(Machine):
         self._now_ns = 0
         self._due_ns: dict[Timer, int] = {}
         self._random: _FixedRandom | None = None
-        self._lines: list[bytes] = []
+        self._messages: list[ModelMessage] = []
         self._observations: list[Observation] = []
 
-    def take(self, taken: Input) -> tuple[list[bytes], list[Observation]]:
+    def take(self, taken: Input) -> tuple[list[ModelMessage], list[Observation]]:
         """Apply an input. Return the node's messages to other nodes, and what checks could read."""
-        self._lines, self._observations = [], []
+        self._messages, self._observations = [], []
         if taken == RESTART:
             if self.incarnation >= 0:
                 self._observations.append(Observation("crash"))
@@ -278,8 +287,10 @@ class ModelMachine(Machine):
                 self._now_ns = max(self._now_ns, self._due_ns[timer])
             self.fire(timer)
         else:
-            self.deliver(self._with_audit_id(self.model.lines[taken]))
-        return self._lines, self._observations
+            line, position = self.model.messages[taken]
+            self.order.note_arrival(position)
+            self.deliver(self._with_audit_id(line))
+        return self._messages, self._observations
 
     def fingerprint(self, without: Input | None = None) -> bytes:
         """Return the fingerprint of the node, or the one that it would have `without` a timer and its task."""
@@ -294,7 +305,8 @@ class ModelMachine(Machine):
     def lasting_fingerprint(self) -> bytes:
         """Return the fingerprint of what survives a crash."""
         draws = self._random.draws if self._random else 0
-        return fingerprint([self.name, self.incarnation, self._now_ns, self.reads_clock, draws, encode(self.durable)])
+        lasting = [self.name, self.incarnation, self._now_ns, self.reads_clock, draws, encode(self.durable)]
+        return fingerprint([*lasting, self.order.state()] if self.scope.has_ordered_links else lasting)
 
     def random(self) -> Random:
         self.model.draws_numbers = True
@@ -312,7 +324,7 @@ class ModelMachine(Machine):
             return line
         if envelope.dest in self.scope.nodes:
             if decode_header(envelope.body).type not in self.scope.table.lost:
-                self._lines.append(line)
+                self._messages.append(ModelMessage(line, self.order.next_position(self.name, envelope.dest)))
         elif observation := observation_in(envelope, self.scope):
             self._observations.append(observation)
         return None

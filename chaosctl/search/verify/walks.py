@@ -104,12 +104,12 @@ class RandomWalk:
 
     def _possible_kinds(self) -> list[str]:
         machines = self._run.machines.values()
-        kinds = [kind for kind in ("request", "prompt", "late") if self._pools[kind]]
+        kinds = [kind for kind in ("request", "prompt", "late") if self._next_in(kind)]
         if self._syncing_nodes():
             kinds.append("sync")
         if self._left["timers"] and any(machine.scheduler.timers for machine in machines):
             kinds.append("timers")
-        if self._left["duplicates"] and self._pools["duplicates"]:
+        if self._left["duplicates"] and self._next_in("duplicates"):
             kinds.append("duplicates")
         if self._left["crashes"] and kinds:
             kinds.append("crashes")
@@ -124,16 +124,27 @@ class RandomWalk:
         if kind == "crashes":  # A node that is syncing, or has just acted, has the most to forget.
             victims = [random.choice(run.scope.nodes), *(step.node for step in run.steps[-2:])]
             return Step(random.choice(self._syncing_nodes() or victims), "crash")
-        pool = self._pools[kind]
-        message = random.choice(self._favorites(kind) or pool)
-        pool.remove(message)
+        message = random.choice(self._favorites(kind) or self._next_in(kind))
+        self._pools[kind].remove(message)
         if run.scope.may_duplicate(message.step.sender):
             self._pools["duplicates"].append(message)
         return message.step
 
+    def _next_in(self, kind: str) -> list[SentMessage]:
+        """Return the messages of a pool that may arrive next.
+
+        Of an ordered link, that is only the oldest. A later one would lose it, as it still loses a late message.
+        """
+        if not self._run.scope.has_ordered_links:
+            return self._pools[kind]
+        oldest: dict[tuple[str, str], SentMessage] = {}
+        for message in filter(self._run.may_arrive, self._pools[kind]):
+            oldest.setdefault((message.step.sender, message.step.node), message)
+        return list(oldest.values())
+
     def _favorites(self, kind: str) -> list[SentMessage]:
         """Return the messages of a pool that are most likely to matter now, or none to choose among all."""
-        pool, scope = self._pools[kind], self._run.scope
+        pool, scope = self._next_in(kind), self._run.scope
         restarted = [step.node for step in self._run.steps[-3:] if step.kind == "crash"]
         if restarted:  # What a node has forgotten shows when it gets more work.
             return [message for message in pool if message.step.node in restarted]

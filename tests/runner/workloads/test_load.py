@@ -1,7 +1,7 @@
 """The load of an open loop: stages, Poisson arrivals, and retries of reads. The expected values are arithmetic."""
 
 from collections import Counter
-from itertools import islice
+from itertools import islice, pairwise
 from random import Random
 from statistics import mean, variance
 
@@ -65,6 +65,22 @@ def test_only_poisson_arrivals_have_a_variance_equal_to_their_mean(arrivals, dis
     counts = [by_window[window] for window in range(5000)]
     assert mean(counts) == pytest.approx(4, rel=0.03)
     assert variance(counts) / mean(counts) == pytest.approx(dispersion, abs=0.07)
+
+
+@pytest.mark.parametrize(("arrivals", "same_share"), [("even", 0), ("poisson", 1 / 3)])
+def test_only_poisson_users_choose_their_nodes_independently(simulate, arrivals, same_share):
+    run = simulate(SINGLE + f'workload = {{ rate = 150, arrivals = "{arrivals}" }}', overrides=["system.nodes=3"])
+
+    nodes = [call.node for call in workload_calls(run.finished.recording)]
+    assert mean(one == other for one, other in pairwise(nodes)) == pytest.approx(same_share, abs=0.06)
+    assert [nodes.count(node) / len(nodes) for node in ("n1", "n2", "n3")] == pytest.approx([1 / 3] * 3, abs=0.06)
+
+
+def test_burst_of_poisson_users_still_goes_to_different_nodes(simulate):
+    run = simulate(SINGLE + 'workload = { rate = 30, arrivals = "poisson", burst = 3 }', overrides=["system.nodes=3"])
+
+    calls = workload_calls(run.finished.recording)
+    assert len({(call.due_ns, call.node) for call in calls}) == len(calls) > 50
 
 
 def test_only_reads_are_retried_after_a_pause_that_doubles(simulate):

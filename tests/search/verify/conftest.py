@@ -41,6 +41,7 @@ TOY = Pattern(
     workloads=("leadership",),
     checks=({check!r},),
     leader_event="became_leader",
+    {declared}
 )
 """
 
@@ -52,9 +53,10 @@ def without_walks(monkeypatch):
     monkeypatch.setattr(Verification, "_walk", lambda _self: iter(()))
 
 
-def write_toy(members, definitions="", check="election-safety"):
+def write_toy(members, definitions="", check="election-safety", declared=""):
     members = indent(dedent(members), "    ")
-    Path("toy.py").write_text(TOY.format(members=members, definitions=dedent(definitions), check=check))
+    text = TOY.format(members=members, definitions=dedent(definitions), check=check, declared=declared)
+    Path("toy.py").write_text(text)
 
 
 def work(body):

@@ -87,6 +87,23 @@ async def act(self, cause):
             await self.store.sync()
 """
 
+# n1 sends three numbers when it first starts, and a fourth after a crash.
+SENDER = """
+async def start(self):
+    if self.node_id == "n1":
+        has_crashed = self.store.get("started", bool, False)
+        self.store.put("started", True)
+        await self.store.sync()
+        for number in [4] if has_crashed else NUMBERS:
+            await self.send("n2", Ping(number=number))
+
+async def on_ping(self, ping: Ping):
+    self.emit("saw", what=str(ping.number))
+"""
+
+ORDERED = "ordered_links=True"
+RELIABLE = f'{ORDERED}, tolerates=("delay", "pause")'
+
 VIEWS = {
     "GLOBAL_ORDER": tuple,
     "NODE_ORDER": lambda history: tuple(sorted(history, key=lambda event: event[0])),
@@ -114,6 +131,12 @@ def histories_of_brute_force(bounds):
             for step in steps:
                 run.take(step)
             choices = {replace(message.step, nth=0) for message in run.messages}
+            if scope.has_ordered_links:
+                choices = {
+                    message.step
+                    for message in filter(run.may_arrive, run.messages)
+                    if not message.arrivals or scope.may_duplicate(message.step.sender)
+                }
             for node, machine in run.machines.items():
                 choices |= {Step(node, "crash"), *(Step(node, "timer", name) for name, _ in machine.timers())}
                 choices |= {Step(node, "sync")} if machine.is_syncing else set()
@@ -185,3 +208,36 @@ def test_reductions_lose_no_history_of_a_generated_protocol(bounds, seed):
     write_toy(GENERATED, f"import hashlib\nSEED = {seed}", check="records.py")
 
     assert histories_of_search(bounds) == histories_of_search(f"{bounds}, reductions = false")
+
+
+@pytest.mark.parametrize(
+    ("declared", "numbers", "bounds", "expected"),
+    [
+        ("", "1, 2", "timers = 0", "1 2 12 21"),
+        (ORDERED, "1, 2, 3", "timers = 0", "1 2 3 12 13 23 123"),
+        (RELIABLE, "1, 2, 3", "timers = 0", "1 12 123"),
+        (RELIABLE, "1, 1, 2, 1", "timers = 0", "1 11 112 1121"),
+        (RELIABLE, "1, 2", "duplicates = 1", "1 11 12 112 122"),
+        # A crash of n2 loses one run of messages, and a crash of n1 the last ones that it had sent.
+        (RELIABLE, "1, 2, 3", "crashes = 1", "1 12 123 2 23 3 13 4 14 124 1234"),
+    ],
+)
+def test_ordered_link_delivers_exactly_these_sequences(declared, numbers, bounds, expected):
+    Path("records.py").write_text(RECORDING_CHECK % "GLOBAL_ORDER")
+    write_toy(SENDER, f"NUMBERS = [{numbers}]", check="records.py", declared=declared)
+
+    sequences = {"".join(what for _, what in history) for history in histories_of_search(bounds)}
+
+    assert sequences == {"", *expected.split()}
+
+
+@pytest.mark.parametrize("declared", [ORDERED, RELIABLE])
+@pytest.mark.parametrize("bounds", ["timers = 1, crashes = 1", "timers = 1, duplicates = 1, slow_syncs = 1"])
+def test_reductions_lose_no_history_on_ordered_links(bounds, declared):
+    Path("records.py").write_text(RECORDING_CHECK % "GLOBAL_ORDER")
+    write_toy(ADDER, check="records.py", declared=declared)
+
+    expected = histories_of_brute_force(bounds)
+
+    assert len(expected) > 5
+    assert histories_of_search(bounds) == histories_of_search(f"{bounds}, reductions = false") == expected

@@ -210,3 +210,36 @@ def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch
     monkeypatch.setattr("chaosctl.search.verify.judged_run", stop)
     write_toy(work("await self.sleep(1); self.violate()"))
     assert_unknown(verify("reductions = true"), "election-safety")
+
+
+@pytest.mark.parametrize(
+    ("declared", "is_wrong", "verdict", "words"),
+    [
+        ("", "ping.number < self.last", "fail", ""),
+        ("ordered_links=True", "ping.number < self.last", "pass", "Reordering was not tried"),
+        ("ordered_links=True", "ping.number > self.last + 1", "fail", 'kept its order, but lost a message "ping"'),
+        ('ordered_links=True, tolerates=("delay",)', "ping.number != self.last + 1", "pass", "only after a crash"),
+    ],
+)
+def test_ordered_links_rule_out_reordering_but_not_a_loss_that_the_pattern_tolerates(
+    declared, is_wrong, verdict, words
+):
+    members = f"""
+    last = 0
+
+    async def start(self):
+        await super().start()
+        for number in (1, 2, 3):
+            await self.send(self.peer, Ping(number=number))
+
+    async def on_ping(self, ping: Ping):
+        if {is_wrong}:
+            self.violate()
+        self.last = ping.number
+    """
+    write_toy(members, declared=declared)
+
+    result = verify("timers = 0")
+
+    assert result["verdict"] == verdict
+    assert words in " ".join([result["why"], *result["held_fixed"]])

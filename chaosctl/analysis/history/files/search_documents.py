@@ -77,6 +77,8 @@ class SweepDocument(TypedDict):
     """The "messages", "events" and "points" of a pattern that no seed of a swarm has reached."""
     not_tolerated: list[str]
     """The faults that a swarm did not bring, because the pattern does not claim to tolerate them."""
+    ordered_links: bool
+    """Whether the links kept their order in all seeds, so that none has tried to reorder messages."""
     metrics: dict[str, dict[str, Any]]
     """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
     is_closed_loop: bool

@@ -1,0 +1,72 @@
+"""Which messages may arrive next if links keep their order (`network.ordered`).
+
+The exhaustive search needs a network that is only the set of all sent messages, because its reductions rely on that. So
+the order is not in the network but in the nodes, as with TCP: the sender numbers the messages of each link, and the
+receiver takes only the next one. Both counts belong to the state of their node, and so to its fingerprint. To the
+search, that is just another protocol on an unordered network, so its reductions hold unchanged.
+
+A lost message leaves a gap. If the pattern claims to tolerate neither loss nor partitions, there is a gap only where a
+crash of either end has broken the connection. A duplicate arrives before the next message of its link.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple, Self
+
+from chaosctl.search.verify.scope import Scope
+
+
+class Position(NamedTuple):
+    """The place of a message on its ordered link."""
+
+    sender: str
+    number: int
+    """From 1 up. It goes on after a restart, so that no message of the old incarnation arrives after a newer one."""
+    may_follow_gap: bool
+
+
+@dataclass
+class LinkOrder:
+    """The ends of all links at one node. A message without a position may arrive at any time."""
+
+    scope: Scope
+    sent: Counter[str] = field(default_factory=Counter)
+    arrived: Counter[str] = field(default_factory=Counter)
+    broken_to: frozenset[str] = frozenset()
+    broken_from: frozenset[str] = frozenset()
+    """The nodes to which this one has sent nothing, and from which it has got nothing new, since its last crash."""
+
+    def next_position(self, sender: str, dest: str) -> Position | None:
+        """Count a message of this node, and return its position. None if links are not ordered."""
+        if not self.scope.has_ordered_links:
+            return None
+        self.sent[dest] += 1
+        may_follow_gap = self.scope.may_lose or dest in self.broken_to
+        self.broken_to -= {dest}
+        return Position(sender, self.sent[dest], may_follow_gap)
+
+    def may_arrive(self, position: Position | None) -> bool:
+        """Return whether a message may arrive now, for the first time or as a duplicate."""
+        if position is None:
+            return True
+        step = position.number - self.arrived[position.sender]
+        return step in (0, 1) or (step > 1 and (position.may_follow_gap or position.sender in self.broken_from))
+
+    def note_arrival(self, position: Position | None) -> None:
+        assert self.may_arrive(position), "the caller has asked"
+        if position is not None and position.number > self.arrived[position.sender]:
+            self.arrived[position.sender] = position.number
+            self.broken_from -= {position.sender}
+
+    def note_crash(self) -> None:
+        if self.scope.has_ordered_links and not self.scope.may_lose:
+            self.broken_to = self.broken_from = frozenset(self.scope.nodes)
+
+    def copy(self) -> Self:
+        return replace(self, sent=self.sent.copy(), arrived=self.arrived.copy())
+
+    def state(self) -> str:
+        """Return a text that is equal for two nodes only if their links are in the same state."""
+        return str(
+            [sorted(each) for each in (self.sent.items(), self.arrived.items(), self.broken_to, self.broken_from)]
+        )
