@@ -36,6 +36,7 @@ ALL_PASSED = {
     "leader_changes": 4000,
     "never_occurred": {},
     "not_tolerated": [],
+    "ordered_links": False,
     "metrics": {},
     "wall_s": 10.0,
     "seeds_per_s": 200.0,
