@@ -40,9 +40,15 @@ class Backoff:
         self._factor = min(2 * self._factor, MAX_FACTOR)
         return wait
 
-    async def sleep(self, at_most: float = float("inf")) -> None:
-        """Sleep until the next try, or for `at_most` seconds."""
-        await self._role.sleep(min(self.next_wait(), at_most))
+    async def sleep(self) -> None:
+        """Sleep until the next try."""
+        await self._role.sleep(self.next_wait())
+
+    async def sleep_before(self, deadline: float) -> bool:
+        """Sleep until the next try and return True, or until an earlier time on the role's clock and return False."""
+        wait, remaining = self.next_wait(), deadline - self._role.now()
+        await self._role.sleep(min(wait, remaining))
+        return wait < remaining and self._role.now() < deadline  # A paused node wakes up late.
 
     async def rpc(self, dest: str, body: Message, answer: type[MessageT]) -> MessageT:
         """Try a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.

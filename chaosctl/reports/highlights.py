@@ -271,7 +271,7 @@ def _availability_note(run: StoredRun) -> str:
     if has_one_operation:
         return f"of 1 operation, {during_faults}"
     before, after = (_availability_text(run, phase, phase) for phase in ("before", "after"))
-    by_phase = join_nonempty(", ", before, during_faults, after)
+    by_phase = join_nonempty(", ", before or _startup_remark(run), during_faults, after)
     sides = [_availability_text(run, f"{side} side", "faults", side) for side in ("majority", "minority")]
     return f"{by_phase}; in partitions: {', '.join(sides)}" if all(sides) else by_phase
 

@@ -28,8 +28,8 @@ SAGA = (
         edits=(
             Edit(
                 "Orchestrator.compensate_steps",
-                old="while not await self.try_to_compensate(gid, step):",
-                new="for _ in range(1 - await self.try_to_compensate(gid, step)):",
+                old="while not await self.try_to_compensate(gid, step, backoff):",
+                new="for _ in range(1 - await self.try_to_compensate(gid, step, backoff)):",
             ),
         ),
         check="eventual-atomicity",

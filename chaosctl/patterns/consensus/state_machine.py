@@ -312,10 +312,11 @@ class LogStore(Role[LogStoreOptions]):
         """Send a question until the client has its answer. After `request_timeout`, the outcome is unknown."""
         deadline = self.now() + self.options.request_timeout
         backoff = Backoff(self)
-        while request_id in self.waiting and self.now() < deadline:
+        while request_id in self.waiting:
             if self.leader:
                 await self.send(self.leader, question)
-            await backoff.sleep(at_most=deadline - self.now())
+            if not await backoff.sleep_before(deadline):
+                break
         self.read_questions.pop(request_id, None)
         if request := self.waiting.pop(request_id, None):
             timer = self.timer("request_timeout")

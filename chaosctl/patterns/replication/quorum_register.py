@@ -187,10 +187,11 @@ class Replica(Role["RegisterOptions"]):
         deadline = self.now() + self.options.request_timeout
         oldest = next(iter(self.rounds.values()), round_)
         backoff = Backoff(self, earlier_waits=oldest.expired_waits)
-        while round_.number in self.rounds and self.now() < deadline:
+        while round_.number in self.rounds:
             for node in self.nodes:
                 await self.send_phase(node, round_)
-            await backoff.sleep(at_most=deadline - self.now())
+            if not await backoff.sleep_before(deadline):
+                break
             round_.expired_waits += 1
 
         if self.rounds.pop(round_.number, None):

@@ -81,6 +81,20 @@ def test_the_first_election_is_no_outage(simulate):
     assert run.metric("availability") == 1
 
 
+def test_operations_that_move_during_the_first_election_add_no_latency(simulate):
+    """A write needs one round trip of 80 ms. One that n1 refuses at the start crosses the ocean twice more."""
+    run = simulate("""
+        duration = "1s"
+        seed = 1
+        system.pattern = "raft"
+        network = { regions = { us = ["n1"], eu = ["n2", "n3"] }, round_trips = { us.eu = "80ms" } }
+        workload = { regions = ["us"], rate = 50, options = { reads = 0.0 } }
+        faults = [{ kind = "operator", command = "stand", target = "n1" }]
+    """)
+    assert any(row.refused_by for row in run.finished.recording.operations)
+    assert 80 < run.metric("latency-max") < 90
+
+
 def test_first_operation_counts_if_a_fault_interrupts_it(simulate):
     run = simulate("two-phase-commit/log-after-send")
     assert (run.metric("availability"), run.metric("availability", phase="faults")) == (0, 0)

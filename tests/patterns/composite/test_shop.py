@@ -6,7 +6,12 @@ process, split over several nodes, or replicated.
 
 import pytest
 
+from chaosctl.node.backoff import longest_wait_s
+
 pytestmark = pytest.mark.thorough
+
+SETTLED_S = 1.1 + longest_wait_s(0.1)
+"""Orders settle with the first try after the stock has restarted, which takes 1 s."""
 
 
 def availability(run, f: str) -> float:
@@ -24,13 +29,13 @@ def test_split_shop_takes_orders_without_its_stock(simulate):
     run = simulate("base/split")
     assert availability(run, "order") == availability(run, "track") == 1
     assert 0 < availability(run, "browse") < 0.6
-    assert 0.5 < run.metric("convergence-time") < 1.5  # Orders settle when the stock restarts.
+    assert 0.5 < run.metric("convergence-time") < SETTLED_S
 
 
 def test_replicated_shop_stays_available(simulate):
     run = simulate("base/replicated")
     assert availability(run, "browse") == availability(run, "order") == availability(run, "track") == 1
-    assert run.metric("convergence-time") < 1.5
+    assert run.metric("convergence-time") < SETTLED_S
 
 
 def test_frequent_refresh_reduces_stale_reads(simulate):

@@ -1,7 +1,7 @@
 """The broker of a message transaction syncs a commit before it announces it, and delivers the message once.
 
 The producer commits with `end`. If that does not come, the broker checks back. It sends `deliver_parcel` until
-the consumer answers `consumed`, and parks the message as a dead letter after too many attempts.
+the consumer answers `consumed`, and parks the message as a dead letter after too many refusals.
 """
 
 from itertools import pairwise
@@ -11,7 +11,7 @@ import pytest
 from chaosctl.support.units import NS_PER_MS
 from tests.patterns.runs import sent_messages, with_faults
 
-RETRY_MS = 100  # The default time between two deliveries.
+RETRY_MS = 100  # The default time between the first two deliveries.
 SLOW_SYNC_MS = 200
 SLOW_DISK_FOR_THE_COMMIT = {
     "kind": "disk",
@@ -67,21 +67,28 @@ def test_ack_during_a_repeated_commit_counts(simulate):
     assert len(send_times(run, "deliver_parcel")) == len(run.events("message_done")) == 2
 
 
-def test_redelivery_during_parking_gets_all_attempts(simulate):
-    transfer_ms = 200  # As in poison.toml.
-    tries = 5  # As in poison.toml.
-    sync_ms = 100
-    slow_from_ms = transfer_ms + tries * RETRY_MS  # Parking starts a few message delays later.
-    slow_disk = {"kind": "disk", "mode": "slow", "sync": f"{sync_ms}ms", "target": "n1"}
-    faults = with_faults(
-        slow_disk | {"at": f"{slow_from_ms}ms", "duration": f"{2 * sync_ms}ms"},
-        {"kind": "operator", "command": "redeliver", "target": "n1", "at": f"{slow_from_ms + sync_ms}ms"},
-    )
+def test_a_refused_message_comes_again_after_growing_waits_and_an_operator_renews_its_tries(simulate):
+    redeliver = with_faults({"kind": "operator", "command": "redeliver", "target": "n1", "at": "2500ms"})
+    run = simulate("message-transaction/poison", overrides=[redeliver, "duration=5s", "expect.thresholds=[]"])
 
-    run = simulate("message-transaction/poison", overrides=[faults, "expect.thresholds=[]"])
+    assert [letter["tries"] for letter in run.events("dead_lettered")] == [5, 5]
+    times = send_times(run, "deliver_parcel")
+    for tries in (times[:5], times[5:]):
+        waits_ms = [(later - earlier) / NS_PER_MS for earlier, later in pairwise(tries)]
+        assert waits_ms == pytest.approx([RETRY_MS * factor for factor in (1, 2, 4, 8)], rel=0.25)
 
-    recording = run.finished.recording
-    command_ns = next(row.time for row in recording.faults if row.kind == "operator" and row.phase == "applied")
-    redelivery_times = [row.time for row in recording.events if row.event == "redelivered" and row.time >= command_ns]
-    assert len(run.events("dead_lettered")) == 2
-    assert [round((later - earlier) / NS_PER_MS) for earlier, later in pairwise(redelivery_times)] == [RETRY_MS] * 3
+
+def test_a_message_waits_for_an_absent_consumer_without_using_up_its_tries(simulate):
+    crash = with_faults({"kind": "crash", "target": "n3", "at": "100ms", "restart_after": "20s"})
+    options = ["system.options.limit=0", "system.options.tries=1", "duration=21s", "expect.thresholds=[]"]
+    run = simulate("message-transaction/poison", overrides=[crash, *options])
+
+    assert run.verdict == "pass", run.why
+    assert len(run.events("message_done")) == 1
+
+
+def test_many_tries_of_a_refused_message_are_not_blamed_as_a_stuck_broker(simulate):
+    run = simulate("message-transaction/poison", overrides=["system.options.tries=16", "expect.thresholds=[]"])
+
+    assert not run.violated
+    assert [letter["tries"] for letter in run.events("dead_lettered")] == [16]

@@ -58,7 +58,7 @@ from chaosctl.patterns.composite.leader_workers.roster import Roster
 from chaosctl.patterns.composite.leader_workers.table import Schedule, TaskTable
 
 POLLS_PER_HEARTBEAT = 4
-"""How often a candidate or a new leader looks for the answers that it needs, within the time `heartbeat`."""
+"""How often a new leader looks whether it is ready, within the time `heartbeat`."""
 
 
 class LeaderTerm:

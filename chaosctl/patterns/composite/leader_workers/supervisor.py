@@ -18,7 +18,7 @@ from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.pattern import majority
 from chaosctl.node.role import Role
-from chaosctl.patterns.composite.leader_workers.leader import POLLS_PER_HEARTBEAT, LeaderTerm
+from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.protocol import (
     Accept,
     Append,
@@ -275,6 +275,10 @@ class Supervisor(Role[LeaderWorkersOptions]):
             await self.leader_term.receive_result(done)
 
 
+POLLS_PER_RETRY = 10
+"""How often a candidate looks for new answers within the time `retry`."""
+
+
 class Candidacy:
     """One attempt of a supervisor to lead. `survey` numbers the attempts. A majority must answer two rounds.
 
@@ -321,7 +325,7 @@ class Candidacy:
         supervisor = self.supervisor
         deadline = supervisor.clock.now() + supervisor.options.suspect
         while len(answers) < supervisor.quorum() and supervisor.clock.now() < deadline:
-            await supervisor.sleep(supervisor.options.heartbeat / POLLS_PER_HEARTBEAT)
+            await supervisor.sleep(supervisor.options.retry / POLLS_PER_RETRY)
 
     def is_leader_wanted(self) -> bool:
         """Return whether a majority has answered the survey and, if silence is the reason, misses the leader too."""

@@ -205,6 +205,7 @@ class ResourceManager(Role[OutboxOptions]):
             await transaction.delete(f"outbox/{message.gid}")
             await transaction.put(f"parked/{message.gid}", current)
             self.emit(Parked(message=message.gid, tries=current.tries), durable=True)
+        self.backoffs.pop(message.gid, None)  # Reconciliation puts it back only if the receiver answers again.
         return False
 
     # The receiver.
