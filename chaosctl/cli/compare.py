@@ -51,6 +51,7 @@ from chaosctl.search.compare import (
 )
 from chaosctl.search.compare.columns import ColumnSpec, list_columns, variants_text
 from chaosctl.search.compare.document import as_document, describe_regressions, exit_code_of_regressions
+from chaosctl.search.compare.timers import overrides_for_equal_timers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic, ExitCode, naming_errors, resolve_all
 from chaosctl.support.user_code import is_user_file
@@ -120,7 +121,7 @@ def compare(
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
-    columns = _load_columns(specs, overrides or [], simulate=is_simulated)
+    columns = _load_with_equal_timers(specs, overrides or [], simulate=is_simulated)
     comparison = Comparison(columns, seed_range, runtime)
 
     folder = _run_columns(comparison, results, dask)
@@ -156,7 +157,8 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
     for column in comparison.columns:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
     typer.echo(tidy_csv.render(runs), nl=False)
-    for line in (compare_text.headline(document, stdout_symbols()), *compare_text.column_notes(document)):
+    headline = compare_text.headline(document, stdout_symbols())
+    for line in (headline, *compare_answer.shared_timers(document), *compare_text.column_notes(document)):
         print_notice(str(line))
 
 
@@ -213,6 +215,18 @@ def _report_to_github(document: CompareDocument, experiment: Path) -> None:
 def _require_known_metric(name: str) -> None:
     if name not in METRICS and not is_user_file(name):
         raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
+
+
+def _load_with_equal_timers(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
+    """Load the columns, and again if some need the default timers of a slower one."""
+    columns = _load_columns(specs, overrides, simulate=simulate)
+    timers = overrides_for_equal_timers([column.experiment for column in columns])
+    if any(timers):
+        specs = [replace(spec, overrides=spec.overrides + more) for spec, more in zip(specs, timers, strict=True)]
+        columns = _load_columns(specs, overrides, simulate=simulate)
+        for column, more in zip(columns, timers, strict=True):
+            column.shared_timers = more
+    return columns
 
 
 def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:

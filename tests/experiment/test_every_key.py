@@ -149,6 +149,7 @@ EFFECTS = [
     ),
     *effects("system.on_exit=restart", given=("system.pattern=exits.py",)),
     *effects("network.latency=5ms", "network.loss=0.1", "network.duplicate=0.1", "disk.sync=5ms"),
+    *effects("network.timeout_factor=2"),
     *effects('network.regions={ us = ["n1"], eu = ["n2", "n3"] }', 'workload.regions=["eu"]', given=(REGIONS,)),
     *effects('network.round_trips={ us.eu = "20ms" }', given=(REGIONS,)),
     *effects("network.latency.mean=2ms", given=('network.latency={ distribution = "constant", mean = "1ms" }',)),

@@ -135,7 +135,22 @@ def sentences(document: CompareDocument) -> list[str]:
     lines += narrator.other_failures(document["columns"])
     if too_few or not (contrasts or named):
         lines.append(too_few or f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
-    return [printable(line) for line in lines]
+    return [*map(printable, lines), *shared_timers(document)]
+
+
+def shared_timers(document: CompareDocument) -> list[str]:
+    """Return a sentence if some variants got longer default timers than `chaosctl run` would give them."""
+    columns = document["columns"]
+    changed = [column for column in columns if column["shared_timers"]]
+    if not changed:
+        return []
+    options = dict.fromkeys(f"--set {override}" for column in changed for override in column["shared_timers"])
+    names = _listed([_label_text(column["label"]) for column in changed])
+    sentence = (
+        f"Default timeouts and intervals grow with the latency, so for a fair comparison {names} got those of the "
+        f"slowest variant. To get the same from `chaosctl run`, add {' '.join(options)}."
+    )
+    return [printable(sentence)]
 
 
 def main_contrasts(document: CompareDocument) -> list[Contrast]:

@@ -88,6 +88,8 @@ class Column:
         self.label = label
         self.overrides = overrides
         """What this variant changes in the experiment, written as for `--set`."""
+        self.shared_timers: tuple[str, ...] = ()
+        """The last of the `overrides`, if the column needs any to get the default timers of the slowest one."""
         self.experiment = experiment
         self.results: dict[int, ColumnResult] = {}
         self.job_failures: dict[int, str] = {}

@@ -27,6 +27,7 @@ from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.search.compare import Column, ColumnResult, Comparison
 from chaosctl.search.compare.differences import Values, find_differences
 from chaosctl.search.compare.over_time import Timeline, mean_series, window_length_ns
+from chaosctl.search.compare.timers import timeouts_of
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, bootstrap_interval, is_significantly_higher
 from chaosctl.support.errors import ExitCode
@@ -99,10 +100,14 @@ def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
         if results := sweep.with_verdict(verdict):
             results_by_verdict[verdict] = results
     violated = dict.fromkeys(check for result in sweep.results for check in result.violated)
+    timeouts = timeouts_of(column.experiment)
     return {
         "label": list(column.label),
         "experiment": column.experiment.name,
         "set": list(column.overrides),
+        "shared_timers": list(column.shared_timers),
+        "timeout_factor": timeouts.factor,
+        "default_timers": timeouts.defaults_s,
         "expected": column.experiment.expect.verdict,
         "is_closed_loop": column.experiment.is_closed_loop,
         "client_kind": column.experiment.client_kind,

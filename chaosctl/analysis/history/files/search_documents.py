@@ -281,6 +281,12 @@ class ColumnSummary(TypedDict):
     experiment: str
     set: list[str]
     """The overrides that make this variant, as for `--set`."""
+    shared_timers: list[str]
+    """Those of `set` that give it the default timers of the slowest variant."""
+    timeout_factor: int
+    """How many times as long as on a local network its default timers are."""
+    default_timers: dict[str, float]
+    """The durations that its file leaves to chaosctl: options of the pattern, and `workload.timeout`."""
     expected: str
     is_closed_loop: bool
     """Whether availability is a share of the clients' time, because the workload has no rate."""
