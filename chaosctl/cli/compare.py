@@ -4,7 +4,7 @@ This module turns the options into columns, and prints and saves the result. `se
 """
 
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, pairwise
@@ -16,7 +16,7 @@ import typer
 
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.origin import Origin, write_origin
-from chaosctl.analysis.history.files.search_documents import CompareDocument, label_text
+from chaosctl.analysis.history.files.search_documents import CompareDocument, TriedValue, label_text
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results
 from chaosctl.cli.output import (
@@ -163,6 +163,17 @@ def compare(
     _save_results(document, folder)
     write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides or [], *experiments[1:], runtime))
 
+    _print(comparison, document, details=details, as_json=as_json, as_csv=as_csv, as_markdown=as_markdown)
+    if as_html:
+        _write_html(comparison, document, folder)
+    if in_github():
+        _report_to_github(document, find_experiment(experiments[0]))
+    raise typer.Exit(document["exit_code"])
+
+
+def _print(
+    comparison: Comparison, document: CompareDocument, *, details: bool, as_json: bool, as_csv: bool, as_markdown: bool
+) -> None:
     if as_json:
         print_json(document)
     elif as_csv:
@@ -172,12 +183,7 @@ def compare(
     else:
         width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
         typer.echo(_render(document, stdout_symbols(), width, details=details))
-        typer.echo(str(folder))
-    if as_html:
-        _write_html(comparison, document, folder)
-    if in_github():
-        _report_to_github(document, find_experiment(experiments[0]))
-    raise typer.Exit(document["exit_code"])
+        typer.echo(document["folder"])
 
 
 def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
@@ -330,7 +336,11 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
-    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
+    linked: Iterable[int] = range(len(comparison.columns))
+    if "range" in document:  # A page for each of its many values would take longer than the search.
+        values = document["range"]["values"]
+        linked = {each["column"] for each in _beside_borders(values) or values[:1] if each["column"] is not None}
+    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder, linked)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, pages_by_column))
 
@@ -357,8 +367,7 @@ def _load_value(experiment: str, values: ValueRange, overrides: Sequence[str], r
 def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
     """Return the command that repeats a seed which did not pass, if possible beside a value that holds."""
     values = document["range"]["values"]
-    borders = [pair for pair in pairwise(values) if any(value["outcome"] == "pass" for value in pair)]
-    for value in (*chain(*borders), *values):
+    for value in (*_beside_borders(values), *values):
         if value["column"] is None or document["is_interrupted"]:
             continue
         column = document["columns"][value["column"]]
@@ -367,3 +376,9 @@ def _command_for_nearest_failure(document: CompareDocument, experiment: str, res
             options = chain.from_iterable(("--set", override) for override in column["set"])
             return run_command(experiment, *runtime, "--seed", str(example["seed"]), *options, results=results)
     return ""
+
+
+def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
+    """Return both values of each pair of neighbours of which only one holds."""
+    pairs = (pair for pair in pairwise(values) if [value["outcome"] for value in pair].count("pass") == 1)
+    return list(chain(*pairs))

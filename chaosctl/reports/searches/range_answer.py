@@ -1,17 +1,17 @@
 """The sentences that answer `compare --vary KEY=LOW..HIGH`: which values hold, what fails elsewhere, and how surely.
 
     All thresholds and checks hold for election_timeout_min from 180 ms to 900 ms.
-    elections misses its threshold (at most 2) from 50 ms to 170 ms, and in most seeds from 50 ms to 120 ms.
-    takeover-time misses its threshold (at most 1 s) from 940 ms to 2 s, in most seeds.
+    elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
+    takeover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
 "From A to B" always means two values that were tried, and all tried values between them.
 """
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 
 from chaosctl.analysis.history.files.search_documents import (
-    ColumnSummary,
     CompareDocument,
     ComparedThreshold,
     TriedValue,
@@ -54,9 +54,12 @@ class _Answer:
         goals = "thresholds and checks" if self._thresholds else "checks"
         whole = _span(self._values)
         if self._holding == [self._values]:
-            return f"All {goals} hold for {self._name} {whole}, which is the whole range, so it has no border."
+            return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
         if self._holding:
-            return f"All {goals} hold for {self._name} {self._where(_holds)}."
+            ends = (("below", self._values[0]), ("above", self._values[-1]))
+            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in ends if _holds(end))
+            untried = f" (nothing {beyond} was tried)" if beyond else ""
+            return f"All {goals} hold for {self._name} {self._where(_holds)}{untried}."
         if any(value["outcome"] in ("unknown", "error") for value in self._values):
             return f"No value of {self._name} {whole} is proven to meet all {goals}."
         return f"No value of {self._name} that was tried {whole} meets all {goals}."
@@ -82,7 +85,7 @@ class _Answer:
             ("rejected", "The experiment is not valid"),
         ):
             if values := [value for value in self._values if value["outcome"] == outcome]:
-                place = f"At {value_text(values[0])}: " if len(values) > 1 else ""
+                place = f"At {value_text(values[0])}: " if len(values) > 1 and outcome != "rejected" else ""
                 yield f"{opening} {self._where(values.__contains__)}. {place}{self._why(values[0])}"
 
     def certainty(self) -> Iterator[str]:
@@ -97,10 +100,11 @@ class _Answer:
         if self._seeds == 1:
             yield "One seed says little about the next run. Use --seeds 20 or more."
             return
+        percent = math.ceil(100 * failure_rate_bound(self._seeds))
         yield (
-            f"A value holds if all {self._seeds} seeds pass, so up to {failure_rate_bound(self._seeds):.0%} of its runs "
-            "could still fail (95% confidence). More seeds can narrow the range, so keep away from its borders."
-        ).replace("%", " %")
+            f"A value holds if all {self._seeds} seeds pass, so up to {percent} % of its runs could still fail (95 % "
+            "confidence), and more seeds may narrow the range. Values between those that were tried are untested."
+        )
 
     def timers(self) -> Iterator[str]:
         """Say which default timers differ between the values, and whether a step of them may have made a border."""
@@ -111,7 +115,7 @@ class _Answer:
                 changes.append(f"{name} from {_length(min(lengths_s))} to {_length(max(lengths_s))}")
         if not changes:
             return
-        yield f"Each value has the default timers that `chaosctl run` gives it, and these differ: {join_names(changes)}."
+        yield f"Each value has the default timers that `run` gives it, and these differ: {join_names(changes)}."
 
         for lower, higher in pairwise(self._values):
             if lower["column"] is None or higher["column"] is None or _holds(lower) == _holds(higher):
@@ -163,7 +167,7 @@ class _Answer:
     def _why(self, value: TriedValue) -> str:
         if value["column"] is None:
             return value["rejection"]
-        column: ColumnSummary = self._columns[value["column"]]
+        column = self._columns[value["column"]]
         example = column["why"].get("unknown" if value["outcome"] == "unknown" else RUN_ERROR_VERDICT)
         return example["why"] if example else next(iter(column["died"].values()), "")
 

@@ -111,7 +111,7 @@ def setting_axis(document: CompareDocument) -> tuple[str, Axis]:
 
 
 def spaced_ticks(document: CompareDocument, length: float, char_width: float) -> list[tuple[float, str]]:
-    """Return the place and label of as many values as fit on an axis: first its ends, then the borders of the answer."""
+    """Return the place and label of as many values as fit on an axis: first its ends, then those of the answer."""
     tried, (_, axis) = document["range"]["values"], setting_axis(document)
     borders = [each for each in tried if any(each["text"] in ends for ends in document["range"]["holds"])]
     ticks: list[tuple[float, str]] = []

@@ -201,11 +201,13 @@ def create_folder(comparison: Comparison, results_folder: Path) -> Path:
     return create_run_folder(results_folder, "compare", comparison.seeds.start, started)
 
 
-def keep_worst_runs(comparison: Comparison, folder: Path) -> dict[int, Path]:
-    """Return the folder of each column's worst run, by column index. Simulations are repeated into `folder`."""
+def keep_worst_runs(comparison: Comparison, folder: Path, indexes: Iterable[int]) -> dict[int, Path]:
+    """Return the folder of the worst run of these columns, by their index. Simulations are repeated into `folder`."""
     folders = {}
-    for index, column in enumerate(comparison.columns):
-        if run_folder := keep_worst(column.as_sweep(), folder / comparison.column_folder_name(index)):
+    for index in indexes:
+        if run_folder := keep_worst(
+            comparison.columns[index].as_sweep(), folder / comparison.column_folder_name(index)
+        ):
             folders[index] = run_folder
     return folders
 
