@@ -163,7 +163,8 @@ def test_bad_ranges_are_rejected_before_any_run(options, message):
 
 
 @pytest.mark.thorough
-def test_the_border_of_a_threshold_is_where_arithmetic_puts_it(simulated):
+@pytest.mark.usefixtures("simulated")
+def test_the_border_of_a_threshold_is_where_arithmetic_puts_it():
     result = compare("--vary", "network.latency=10ms..100ms", "--seeds", "1", "--html", text=ECHO + GOAL)
     text = " ".join(result.stdout.split())
     document = json.loads(Path("results/compare/latest/compare.json").read_text())
@@ -186,7 +187,8 @@ def test_the_border_of_a_threshold_is_where_arithmetic_puts_it(simulated):
     assert "latency-p50 was 5" in CliRunner().invoke(app, command).stdout
 
 
-def test_each_value_has_the_timers_of_run_and_a_border_at_their_step_is_reported(simulated):
+@pytest.mark.usefixtures("simulated")
+def test_each_value_has_the_timers_of_run_and_a_border_at_their_step_is_reported():
     goal = GOAL.replace("50ms", "20ms")  # At a round trip of 20 ms, the defaults double.
     result = compare("--vary", "network.latency=8ms..12ms", "--seeds", "1", "--csv", text=ECHO + goal)
     notes = " ".join(result.stderr.split())
@@ -203,7 +205,8 @@ RAFT = 'duration = "1s"\ngrace = "0s"\nsystem.pattern = "raft"\nworkload.rate = 
 MESSAGES = ("messages-per-operation", "all", [])
 
 
-def test_one_millisecond_more_saves_no_messages_and_run_can_repeat_that(simulated):
+@pytest.mark.usefixtures("simulated")
+def test_one_millisecond_more_saves_no_messages_and_run_can_repeat_that():
     document = json.loads(compare("--vary", "network.latency=10ms,11ms", "--seeds", "1", "--json", text=RAFT).stdout)
     [messages] = [each for each in document["metrics"] if (each["metric"], each["phase"], each["slice"]) == MESSAGES]
     fast, slow = (value["median"] for value in messages["values"])
