@@ -130,9 +130,8 @@ def _claims(page, column=2):
 
 
 def _with_marks(output):
-    """The search of a range makes hundreds of runs."""
-    is_range = re.search(r"--vary \S+\.\.", output.command)
-    return pytest.param(output, id=output.command, marks=pytest.mark.conformance if is_range else pytest.mark.thorough)
+    marks = [pytest.mark.conformance, pytest.mark.timeout(1800)] if output.needs_many_runs else pytest.mark.thorough
+    return pytest.param(output, id=output.command, marks=marks)
 
 
 @pytest.mark.parametrize("output", [_with_marks(output) for output in PLAIN_OUTPUTS])

@@ -96,7 +96,7 @@ class _Answer:
             return
         if chance_gaps := self._chance_gaps():
             where = self._where(chance_gaps.__contains__)
-            yield f"Most seeds pass {where} too, so the values beside may have held only by luck."
+            yield f"The seeds disagree {where}, so the values on both sides may have held only by luck."
         if self._seeds == 1:
             yield "One seed says little about the next run. Use --seeds 20 or more."
             return
@@ -153,11 +153,11 @@ class _Answer:
         return f"{anywhere}, in {'up to ' * (fewest < max(counts))}{max(counts)} of {self._seeds} seeds"
 
     def _chance_gaps(self) -> list[TriedValue]:
-        """Return the values that separate two ranges that hold, if most seeds pass at each of them."""
+        """Return the values that separate two ranges that hold, if some seeds pass at each of them."""
         gaps = []
         for lower, higher in pairwise(self._holding):
             gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
-            if all(2 * self._passes(value) >= self._seeds for value in gap):
+            if all(map(self._passes, gap)):
                 gaps += gap
         return gaps
 
@@ -166,7 +166,7 @@ class _Answer:
 
     def _why(self, value: TriedValue) -> str:
         if value["column"] is None:
-            return value["rejection"]
+            return value["rejection"][:1].upper() + value["rejection"][1:]
         column = self._columns[value["column"]]
         example = column["why"].get("unknown" if value["outcome"] == "unknown" else RUN_ERROR_VERDICT)
         return example["why"] if example else next(iter(column["died"].values()), "")

@@ -69,7 +69,10 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
         lines += ["", *align_table(table_rows(document))]
     lines.append("")
     hint = table_legend(document) if details else "For the numbers, add --all."
-    notes = (*compare_text.label_meanings(document), *compare_text.column_notes(document))
+    plotted = {plot.name for plot in plots(document)}
+    unplotted = [printable(name) for name in document["named_metrics"] if name not in plotted]
+    notes = [f"{name} has no plot, because no run has a value of it for the whole run." for name in unplotted]
+    notes += (*compare_text.label_meanings(document), *compare_text.column_notes(document))
     paragraphs = (f"{_plot_legend(document, symbols)} {hint}", *notes)
     lines += [wrap_text(paragraph, width) for paragraph in paragraphs]
     if command := document["range"]["command"]:
