@@ -27,7 +27,7 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
 from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
-from chaosctl.reports.searches import CLIENT_METRICS
+from chaosctl.reports.searches import CLIENT_METRICS, range_answer
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4
@@ -113,6 +113,8 @@ class Contrast(NamedTuple):
 
 def sentences(document: CompareDocument) -> list[str]:
     """Return the answer, usually in two sentences. It covers each metric that the user named, and each failure."""
+    if "range" in document:
+        return range_answer.sentences(document)
     if document["is_interrupted"]:
         return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:
@@ -135,7 +137,22 @@ def sentences(document: CompareDocument) -> list[str]:
     lines += narrator.other_failures(document["columns"])
     if too_few or not (contrasts or named):
         lines.append(too_few or f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
-    return [printable(line) for line in lines]
+    return [*map(printable, lines), *shared_timers(document)]
+
+
+def shared_timers(document: CompareDocument) -> list[str]:
+    """Return a sentence if some variants got longer default timers than `chaosctl run` would give them."""
+    columns = document["columns"]
+    changed = [column for column in columns if column["shared_timers"]]
+    if not changed:
+        return []
+    options = dict.fromkeys(f"--set {override}" for column in changed for override in column["shared_timers"])
+    names = _listed([_label_text(column["label"]) for column in changed])
+    sentence = (
+        f"Default timeouts and intervals grow with the latency, so for a fair comparison {names} got those of the "
+        f"slowest variant. To get the same from `chaosctl run`, add {' '.join(options)}."
+    )
+    return [printable(sentence)]
 
 
 def main_contrasts(document: CompareDocument) -> list[Contrast]:
