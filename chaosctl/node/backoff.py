@@ -15,10 +15,7 @@ either: there is one for each peer, however high the load is.
 from typing import Any
 
 from chaosctl.node.messages import Message, RpcError, Timer
-from chaosctl.node.role import MessageT, Role
-
-MAX_FACTOR = 8
-"""The waits stop doubling at this multiple of the first."""
+from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageT, Role
 
 JITTER = 0.2
 """The share by which a wait may be shorter or longer."""
@@ -30,14 +27,14 @@ class Backoff:
     def __init__(self, role: Role[Any], option: str = "retry", earlier_waits: int = 0) -> None:
         self._role = role
         self._option = option
-        self._factor: int = min(2**earlier_waits, MAX_FACTOR)
+        self._factor: int = min(2**earlier_waits, role.max_backoff_factor)
         self._remaining = 0.0  # Of the present wait, in seconds.
 
     def next_wait(self) -> float:
         """Return for how many seconds to wait for the answer to this try."""
         jitter = self._role.random.uniform(1 - JITTER, 1 + JITTER) if self._factor > 1 else 1
         wait = self._role.timer(self._option, self._factor * jitter).seconds
-        self._factor = min(2 * self._factor, MAX_FACTOR)
+        self._factor = min(2 * self._factor, self._role.max_backoff_factor)
         return wait
 
     async def sleep(self) -> None:
@@ -77,4 +74,4 @@ class Backoff:
 
 def longest_wait_s(first_s: float) -> float:
     """Return the longest time between two tries."""
-    return first_s * MAX_FACTOR * (1 + JITTER)
+    return first_s * MAX_BACKOFF_FACTOR * (1 + JITTER)

@@ -20,13 +20,15 @@ from chaosctl.node.event import Event, fields_of
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.points import Point
-from chaosctl.node.role import MessageBroker, MessageT, Store
+from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageBroker, MessageT, Store
 from chaosctl.node.scheduler import TimeoutScope, WaitQueue
 from chaosctl.node.wire import tag_of
 
 
 class RoleCalls:
     """The calls of one role; `Role` documents them, and `is_replicated` too."""
+
+    max_backoff_factor = MAX_BACKOFF_FACTOR
 
     def __init__(self, node: Incarnation, role: str, *, is_replicated: bool) -> None:
         self._node = node

@@ -40,6 +40,9 @@ T = TypeVar("T")
 MessageT = TypeVar("MessageT", bound=Message)
 Arguments = TypeVarTuple("Arguments")
 
+MAX_BACKOFF_FACTOR = 8
+"""The waits of a `Backoff` stop doubling at this multiple of the first."""
+
 WriteCallback = Callable[[], None]
 """A callback that emits the durable events of a database write. They survive a crash exactly if the write does."""
 
@@ -86,6 +89,11 @@ class Role(Generic[OptionsT_co]):
     def random(self) -> Random:
         """A generator that depends on the run's seed, the node and the number of its restarts."""
         return self._calls.random
+
+    @property
+    def max_backoff_factor(self) -> int:
+        """By how much the waits of a `Backoff` may grow."""
+        return self._calls.max_backoff_factor
 
     async def start(self) -> None:
         """Load state from disk and spawn background tasks. Runs at each start of the node, before any handler."""
@@ -278,6 +286,7 @@ class Calls(Protocol):
     store: Store
     database: Database
     broker: MessageBroker
+    max_backoff_factor: int
 
     @property
     def random(self) -> Random: ...

@@ -7,7 +7,7 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
-from chaosctl.node.role import MessageT
+from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageT
 
 Call = tuple[Any, ...]
 """The name of a call, followed by its arguments."""
@@ -58,6 +58,7 @@ class FakeCalls:
         self.store = FakeStore(self.log)
         self.database = None
         self.broker = None
+        self.max_backoff_factor = MAX_BACKOFF_FACTOR
         self.time = 0.0
 
     @property

@@ -195,6 +195,8 @@ class Model:
 class ModelCalls(RoleCalls):
     """The calls of a role without the counters in the IDs of messages and events, so that a retry changes nothing."""
 
+    max_backoff_factor = 1  # Timers fire in any order here, so longer waits would only add states.
+
     @property
     def random(self) -> Random:
         return self._machine.random()
