@@ -57,7 +57,7 @@ class _Answer:
             return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
         if self._holding:
             ends = (("below", self._values[0]), ("above", self._values[-1]))
-            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in ends if _holds(end))
+            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in ends if _holds(end) and end["number"])
             untried = f" (nothing {beyond} was tried)" if beyond else ""
             return f"All {goals} hold for {self._name} {self._where(_holds)}{untried}."
         if any(value["outcome"] in ("unknown", "error") for value in self._values):

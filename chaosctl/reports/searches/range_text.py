@@ -76,7 +76,7 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     paragraphs = (f"{_plot_legend(document, symbols)} {hint}", *notes)
     lines += [wrap_text(paragraph, width) for paragraph in paragraphs]
     if command := document["range"]["command"]:
-        lines.append(f"  Next: {printable(command, limit=1000)}")
+        lines.append(f"  Next: {command}")
     return "\n".join(line.rstrip() for line in lines)
 
 
