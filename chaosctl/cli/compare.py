@@ -4,8 +4,11 @@ This module turns the options into columns, and prints and saves the result. `se
 """
 
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import chain, pairwise
+from operator import call
 from pathlib import Path
 from typing import Annotated
 
@@ -13,7 +16,7 @@ import typer
 
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.origin import Origin, write_origin
-from chaosctl.analysis.history.files.search_documents import CompareDocument, label_text
+from chaosctl.analysis.history.files.search_documents import CompareDocument, TriedValue, label_text
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results
 from chaosctl.cli.output import (
@@ -34,9 +37,10 @@ from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.reports.ci import github, tidy_csv
+from chaosctl.reports.commands import run_command
 from chaosctl.reports.formatting import first_paragraph
-from chaosctl.reports.searches import compare_answer, compare_text
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.searches import compare_answer, compare_text, range_text
+from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
@@ -50,8 +54,15 @@ from chaosctl.search.compare import (
     simulate_job,
 )
 from chaosctl.search.compare.columns import ColumnSpec, list_columns, variants_text
-from chaosctl.search.compare.document import as_document, describe_regressions, exit_code_of_regressions
+from chaosctl.search.compare.document import (
+    as_document,
+    as_range_document,
+    describe_regressions,
+    exit_code_of_regressions,
+)
+from chaosctl.search.compare.range_search import RangeSearch, spec_of
 from chaosctl.search.compare.timers import overrides_for_equal_timers
+from chaosctl.search.compare.value_range import ValueRange
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic, ExitCode, naming_errors, resolve_all
 from chaosctl.support.user_code import is_user_file
@@ -75,7 +86,10 @@ def compare(
     ] = None,
     vary: Annotated[
         list[str] | None,
-        typer.Option(metavar="KEY=VALUES", help="Add a column for each value: workload.clients=1,4,16."),
+        typer.Option(
+            metavar="KEY=VALUES",
+            help="Add a column for each value: workload.clients=1,4,16. Or search a range: workload.rate=10..200.",
+        ),
     ] = None,
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Number of seeds. Default: 20, or 4 with --processes")
@@ -103,6 +117,9 @@ def compare(
     broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
     a check that the first one passed, or if its availability is significantly lower.
 
+    With --vary KEY=LOW..HIGH, chaosctl chooses the values, and tells for which of them all thresholds and checks hold.
+    The exit code is then 0 if any value holds.
+
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
     if as_json + as_markdown + as_csv > 1:
@@ -114,18 +131,30 @@ def compare(
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
-    specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
+    values = _only_range(vary or [], has_other_columns=len(experiments) > 1 or bool(broken))
+    if values:
+        specs = [spec_of(experiments[0], values, number) for number in values.first_values()]
+    else:
+        specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
 
     is_simulated = all(_can_simulate(spec, overrides or []) for spec in specs) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
-    columns = _load_with_equal_timers(specs, overrides or [], simulate=is_simulated)
-    comparison = Comparison(columns, seed_range, runtime)
+    comparison = Comparison([], seed_range, runtime)
 
-    folder = _run_columns(comparison, results, dask)
-    document = as_document(comparison, metrics)
+    if values:
+        search = RangeSearch(values, comparison, partial(_load_value, experiments[0], values, overrides or [], runtime))
+        search.begin()
+        folder = _run_columns(comparison, results, dask, search.narrow)
+        document = as_range_document(search, metrics)
+        document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
+    else:
+        comparison.columns = _load_with_equal_timers(specs, overrides or [], simulate=is_simulated)
+        folder = _run_columns(comparison, results, dask)
+        document = as_document(comparison, metrics)
+    columns = comparison.columns
     document["label_meanings"] = _explain_experiments(columns) | _explain_options(vary or [], columns[0].experiment)
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
@@ -134,21 +163,27 @@ def compare(
     _save_results(document, folder)
     write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides or [], *experiments[1:], runtime))
 
-    if as_json:
-        print_json(document)
-    elif as_csv:
-        _print_csv(comparison, document)
-    elif as_markdown:
-        typer.echo(compare_text.render_markdown(document, details=details))
-    else:
-        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(compare_text.render(document, stdout_symbols(), width, details=details))
-        typer.echo(str(folder))
+    _print(comparison, document, details=details, as_json=as_json, as_csv=as_csv, as_markdown=as_markdown)
     if as_html:
         _write_html(comparison, document, folder)
     if in_github():
         _report_to_github(document, find_experiment(experiments[0]))
     raise typer.Exit(document["exit_code"])
+
+
+def _print(
+    comparison: Comparison, document: CompareDocument, *, details: bool, as_json: bool, as_csv: bool, as_markdown: bool
+) -> None:
+    if as_json:
+        print_json(document)
+    elif as_csv:
+        _print_csv(comparison, document)
+    elif as_markdown:
+        typer.echo(_render_markdown(document, details=details))
+    else:
+        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
+        typer.echo(_render(document, stdout_symbols(), width, details=details))
+        typer.echo(document["folder"])
 
 
 def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
@@ -158,7 +193,8 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
     typer.echo(tidy_csv.render(runs), nl=False)
     headline = compare_text.headline(document, stdout_symbols())
-    for line in (headline, *compare_answer.shared_timers(document), *compare_text.column_notes(document)):
+    answer = document["answer"] if "range" in document else compare_answer.shared_timers(document)
+    for line in (headline, *answer, *compare_text.column_notes(document)):
         print_notice(str(line))
 
 
@@ -209,7 +245,7 @@ def _report_to_github(document: CompareDocument, experiment: Path) -> None:
         annotations = [
             github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
         ]
-    report_to_github(annotations, compare_text.render_markdown(document, details=True))
+    report_to_github(annotations, _render_markdown(document, details=True))
 
 
 def _require_known_metric(name: str) -> None:
@@ -259,22 +295,39 @@ def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count
     return error.about("every variant" if is_everywhere else variants_text([spec.label for spec in failed]))
 
 
-def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Path:
-    """Run every column with every seed, and return the folder that was created for the comparison."""
+def _run_columns(
+    comparison: Comparison, results: Path, dask: str | None, conduct: Callable[[Callable[[], None]], None] = call
+) -> Path:
+    """Run every column with every seed, and return the folder that was created for the comparison.
+
+    `conduct` gets a function that runs the columns. It may add columns, and call that function again.
+    """
     folder = create_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
     run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
-    total = len(comparison.columns) * len(comparison.seeds)
     with searching() as line:
-        fill_columns(
-            comparison, run_jobs, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs")
-        )
+
+        def show_progress(state: Comparison) -> None:
+            line.show(f"compare: {state.finished_count:,} of {len(state.columns) * len(state.seeds):,} runs")
+
+        conduct(lambda: fill_columns(comparison, run_jobs, show_progress))
     return folder
+
+
+def _render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool) -> str:
+    render = range_text.render if "range" in document else compare_text.render
+    return render(document, symbols, width, details=details)
+
+
+def _render_markdown(document: CompareDocument, *, details: bool) -> str:
+    if "range" in document:
+        return range_text.render_markdown(document)
+    return compare_text.render_markdown(document, details=details)
 
 
 def _save_results(document: CompareDocument, folder: Path) -> None:
     write_json(folder / "compare.json", document)
-    table = compare_text.render(document, UNICODE, TABLE_WIDTH, details=True)
+    table = _render(document, UNICODE, TABLE_WIDTH, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
 
 
@@ -283,6 +336,49 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
-    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
+    linked: Iterable[int] = range(len(comparison.columns))
+    if "range" in document:  # A page for each of its many values would take longer than the search.
+        values = document["range"]["values"]
+        linked = {each["column"] for each in _beside_borders(values) or values[:1] if each["column"] is not None}
+    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder, linked)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, pages_by_column))
+
+
+# A range of values.
+
+
+def _only_range(varied: Sequence[str], *, has_other_columns: bool) -> ValueRange | None:
+    """Return the range among the values of --vary, if there is one. Raises BadInput if anything else varies too."""
+    values = next(filter(None, map(ValueRange.parse, varied)), None)
+    if values and (has_other_columns or len(varied) > 1):
+        problem = "a range needs one experiment, without --broken or another --vary"
+        raise BadInput(f"--vary {values.key}: {problem}. Choose the other settings with --set.")
+    return values
+
+
+def _load_value(experiment: str, values: ValueRange, overrides: Sequence[str], runtime: str, number: float) -> Column:
+    """Return the column for one value of a range, or raise BadInput."""
+    spec = spec_of(experiment, values, number)
+    [column] = _load_columns([spec], overrides, simulate=runtime == "simulation")
+    return column
+
+
+def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
+    """Return the command that repeats a seed which did not pass, if possible beside a value that holds."""
+    values = document["range"]["values"]
+    for value in (*_beside_borders(values), *values):
+        if value["column"] is None or document["is_interrupted"]:
+            continue
+        column = document["columns"][value["column"]]
+        if example := column["why"].get("fail") or column["why"].get("unknown"):
+            runtime = ["--simulate"] if document["runtime"] == "simulation" else []
+            options = chain.from_iterable(("--set", override) for override in column["set"])
+            return run_command(experiment, *runtime, "--seed", str(example["seed"]), *options, results=results)
+    return ""
+
+
+def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
+    """Return both values of each pair of neighbours of which only one holds."""
+    pairs = (pair for pair in pairwise(values) if [value["outcome"] for value in pair].count("pass") == 1)
+    return list(chain(*pairs))

@@ -36,6 +36,8 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/compare_text.py": "compare",
     "reports/searches/explore_text.py": "explore",
     "applications/reports/findings_text.py": "explore report check",
+    "reports/searches/range_answer.py": "compare",
+    "reports/searches/range_text.py": "compare",
     "reports/searches/sweep_text.py": "sweep",
     "reports/searches/verify_text.py": "verify",
     "search/verify/": "verify",
@@ -43,7 +45,7 @@ PRINTED_BY = COMMAND_FILES | {
     "applications/plan/": "explore",
     "applications/search/": "explore",
     "search/pool/dask.py": "sweep explore compare",
-    "search/compare/columns.py": "compare",
+    "search/compare/": "compare",
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 

@@ -170,11 +170,17 @@ def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, lat
 
 
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "multi-paxos"])
-@pytest.mark.parametrize(("shortest", "longest"), [("60ms", "120ms"), ("400ms", "800ms")])
-def test_an_unset_maximum_follows_the_minimum(simulate, pattern, shortest, longest):
-    text = f'name = "e"\nduration = "1s"\ngrace = "0s"\nworkload.rate = 5\nsystem.pattern = "{pattern}"'
-    minimum = f"system.options.election_timeout_min={shortest}"
+@pytest.mark.parametrize(
+    ("options", "latency", "longest_s"),
+    [
+        ('election_timeout_min = "60ms"', "1ms", 0.12),
+        ('election_timeout_min = "400ms"', "1ms", 0.8),
+        ('election_timeout_min = "400ms"', "50ms", 0.8),
+        ('election_timeout_min = "400ms", election_timeout_max = "500ms"', "1ms", 0.5),
+    ],
+)
+def test_an_unset_maximum_follows_the_minimum(pattern, options, latency, longest_s):
+    system = f'system = {{ pattern = "{pattern}", options = {{ {options} }} }}'
+    plan = plan_of(f'name = "e"\nnetwork.latency = "{latency}"\n{system}')
 
-    alone = simulate(text, overrides=[minimum])
-    with_maximum = simulate(text, overrides=[minimum, f"system.options.election_timeout_max={longest}"])
-    assert list(alone.recording.events) == list(with_maximum.recording.events) != []
+    assert plan.subject.timeouts.node_options["election_timeout_max"] == longest_s

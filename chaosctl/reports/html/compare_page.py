@@ -11,13 +11,11 @@ It is rendered from the command's JSON document, which calls each variant a colu
 `compare_text` supplies the rows of both tables, so they match those in the terminal.
 """
 
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
-    ColumnValue,
     ComparedMetric,
     CompareDocument,
     LabelPart,
@@ -25,8 +23,10 @@ from chaosctl.analysis.history.files.search_documents import (
     label_text,
 )
 from chaosctl.reports.formatting import PHASE_LABELS, format_compared, format_metric, join_nonempty, time_text
-from chaosctl.reports.html.plots import BOTTOM_Y, AvailabilitySpan, Scale
+from chaosctl.reports.html.plots import AvailabilitySpan, Scale
+from chaosctl.reports.html.range_page import range_page
 from chaosctl.reports.html.search_page import (
+    SPREAD_NOTE,
     WORST_RUN_NOTE,
     Bar,
     BarChart,
@@ -38,22 +38,18 @@ from chaosctl.reports.html.search_page import (
     Strip,
     Table,
     Timelines,
+    chart_x,
+    chart_y,
     render_search_page,
+    round_ticks,
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
 from chaosctl.reports.searches.compare_text import Row
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S, to_ns
-
-PLOT_HEIGHT = 200
-"""SVG units between the lowest and the highest tick."""
-
-FIRST_X, LAST_X = 140, 930
-"""Where a curve has its lowest and its highest number."""
-
-MIN_RATIO_FOR_LOG_SCALE = 10
 
 TOTALS = (
     ("availability", ("availability", "faults"), "during faults"),
@@ -65,11 +61,11 @@ TOTALS = (
 )
 """The name of a series, the metric that stands beside it, and its words. The first one that was measured counts."""
 
-SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the lowest seed to the highest."
-
 
 def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     """Return the page of a comparison. `runs` has the worst run of each variant, by column number."""
+    if "range" in document:
+        return range_page(document, runs)
     columns = document["columns"]
     labels = [_variant_label(column) for column in columns]
     heads = ["", *labels]
@@ -176,10 +172,6 @@ def _total(series: Series, column: int, document: CompareDocument) -> str:
     return "" if series["kind"] == "fault" else "not measured"
 
 
-def _y(share: float) -> float:
-    return round(BOTTOM_Y - PLOT_HEIGHT * share, 1)
-
-
 # The charts of the metrics.
 
 
@@ -213,7 +205,7 @@ def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[
     for column, value in zip(columns, metric["values"], strict=True):
         label = _variant_label(column)
         if value:
-            text = _value_text(value, metric["unit"])
+            text = compare_text.spread_text(value, metric["unit"])
             yield Bar(label, value["median"], axis_end, text, _has_failed(column), (value["min"], value["max"]))
         else:
             yield Bar(label, 0, axis_end, "not measured")
@@ -237,7 +229,7 @@ def _line_chart(
     unit, ticks = metric["unit"], _round_values(metric)
 
     def y_of(value: float) -> float:
-        return _y((value - ticks[0]) / (ticks[-1] - ticks[0]))
+        return chart_y((value - ticks[0]) / (ticks[-1] - ticks[0]))
 
     points_by_label: dict[str, list[Point]] = {}
     for column, value in zip(columns, metric["values"], strict=True):
@@ -245,32 +237,21 @@ def _line_chart(
         points = points_by_label.setdefault(label_text(label[:axis] + label[axis + 1 :]) or column["experiment"], [])
         if value:
             mark = join_nonempty(", ", "at least" if value["at_least"] else "", "failed" if _has_failed(column) else "")
-            text = f"{_variant_label(column)}: {_value_text(value, unit)}"
+            text = f"{_variant_label(column)}: {compare_text.spread_text(value, unit)}"
             spread_y = (y_of(value["min"]), y_of(value["max"]))
             points.append(Point(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, mark, text))
 
-    curves = [_curve_through(points, printable(label)) for label, points in points_by_label.items()]
+    curves = [Curve.through(points, printable(label)) for label, points in points_by_label.items()]
     x_ticks = [(x, printable(text.strip('"'))) for text, x in x_of.items()]
     return LineChart(title, curves, x_title, x_ticks, [(y_of(tick), format_metric(tick, unit)) for tick in ticks], note)
 
 
 def _x_axis(parts: Sequence[LabelPart]) -> tuple[str, dict[str, float]]:
     """Return the title of the axis for a varied number, and the x of each value."""
-    title = printable(parts[0]["key"])
     numbers = {part["value"]: compare_answer.number_of(part) or 0 for part in parts}
-    if 0 < MIN_RATIO_FOR_LOG_SCALE * min(numbers.values()) <= max(numbers.values()):
-        title += " (log scale)"
-        numbers = {text: math.log(number) for text, number in numbers.items()}
-    low, high = min(numbers.values()), max(numbers.values())
-    stretch = (LAST_X - FIRST_X) / (high - low)
-    return title, {text: round(FIRST_X + stretch * (number - low), 1) for text, number in numbers.items()}
-
-
-def _curve_through(points: Sequence[Point], label: str) -> Curve:
-    if not points:
-        return Curve(f"{label} (not measured)", "")
-    path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
-    return Curve(label, path, points=points)
+    axis = Axis(min(numbers.values()), max(numbers.values()))
+    title = printable(parts[0]["key"]) + " (log scale)" * axis.is_logarithmic
+    return title, {text: chart_x(axis.position(number)) for text, number in numbers.items()}
 
 
 def _round_values(metric: ComparedMetric) -> list[float]:
@@ -278,12 +259,4 @@ def _round_values(metric: ComparedMetric) -> list[float]:
     values = list(filter(None, metric["values"]))
     low = min(0, *(value["min"] for value in values))
     high = max(1 if metric["unit"] == "share" else 0, *(value["max"] for value in values)) or 1
-    power = 10.0 ** math.floor(math.log10((high - low) / 5))
-    step = next(size * power for size in (1, 2, 5, 10, 20) if 5 * size * power >= high - low)
-    return [number * step for number in range(math.floor(low / step), math.ceil(high / step) + 1)]
-
-
-def _value_text(value: ColumnValue, unit: str) -> str:
-    """Return a median with the range of its seeds."""
-    median, low, high = (format_compared(number, unit) for number in (value["median"], value["min"], value["max"]))
-    return (">= " if value["at_least"] else "") + (median if low == high else f"{median} ({low} to {high})")
+    return round_ticks(low, high)

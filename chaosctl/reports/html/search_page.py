@@ -8,6 +8,7 @@ templates/search.html.j2 draws each part according to its `kind`. A part without
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
 
+import math
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,13 +19,21 @@ from urllib.parse import quote
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.reports.html.page import render, render_template, tone_of
-from chaosctl.reports.html.plots import AvailabilitySpan, Scale
+from chaosctl.reports.html.plots import BOTTOM_Y, AvailabilitySpan, Scale
 from chaosctl.reports.searches import Headline
 
 MAX_ROWS = 300
 """Per table or chart. The JSON document has all rows."""
 
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
+
+SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the lowest seed to the highest."
+
+PLOT_HEIGHT = 200
+"""SVG units between the lowest and the highest tick of a `LineChart`."""
+
+FIRST_X, LAST_X = 140, 930
+"""Where a curve has its lowest and its highest number."""
 
 
 @dataclass(frozen=True)
@@ -102,6 +111,9 @@ class LineChart:
     x_ticks: Sequence[tuple[float, str]]
     y_ticks: Sequence[tuple[float, str]]
     note: str = ""
+    passing_x: Sequence[tuple[float, float]] = ()
+    """The left and right end of each area in which all seeds pass."""
+    thresholds_y: Sequence[float] = ()
     kind: Literal["lines"] = "lines"
     is_folded: bool = False
 
@@ -147,6 +159,13 @@ class Curve:
     path: str
     points: Sequence[Point] = ()
 
+    @classmethod
+    def through(cls, points: Sequence[Point], label: str) -> "Curve":
+        if not points:
+            return cls(f"{label} (not measured)", "")
+        path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
+        return cls(label, path, points=points)
+
 
 def render_search_page(
     search_name: str, header: Header, parts: list[BarChart | LineChart | Table | Timelines], failed: Sequence[str] = ()
@@ -164,6 +183,23 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
     write_text(run_folder / HTML_REPORT_FILE, render(run))
     href = quote(os.path.relpath(run_folder / HTML_REPORT_FILE, linked_from))
     return RunLink(f"seed {run.metadata['seed']}", href)
+
+
+def chart_x(position: float) -> float:
+    """Return the x in a `LineChart` for a position from 0 to 1."""
+    return round(FIRST_X + (LAST_X - FIRST_X) * position, 1)
+
+
+def chart_y(position: float) -> float:
+    """Return the y in a `LineChart` for a position from 0, at the bottom, to 1."""
+    return round(BOTTOM_Y - PLOT_HEIGHT * position, 1)
+
+
+def round_ticks(low: float, high: float) -> list[float]:
+    """Return about five round numbers at equal distances that span a range."""
+    power = 10.0 ** math.floor(math.log10((high - low) / 5))
+    step = next(size * power for size in (1, 2, 5, 10, 20) if 5 * size * power >= high - low)
+    return [number * step for number in range(math.floor(low / step), math.ceil(high / step) + 1)]
 
 
 def count_bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:

@@ -27,7 +27,7 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
 from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
-from chaosctl.reports.searches import CLIENT_METRICS
+from chaosctl.reports.searches import CLIENT_METRICS, range_answer
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4
@@ -113,6 +113,8 @@ class Contrast(NamedTuple):
 
 def sentences(document: CompareDocument) -> list[str]:
     """Return the answer, usually in two sentences. It covers each metric that the user named, and each failure."""
+    if "range" in document:
+        return range_answer.sentences(document)
     if document["is_interrupted"]:
         return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:

@@ -51,7 +51,7 @@ from chaosctl.reports.terminal import timeline
 from chaosctl.reports.terminal.parts import wrap_text
 from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import align_table, printable
+from chaosctl.support.text import align_table, plural, printable
 from chaosctl.support.units import to_ns
 
 VERDICT_AND_LABEL = {
@@ -62,6 +62,9 @@ VERDICT_AND_LABEL = {
     ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
 }
 """For each exit code, the verdict whose sign the headline shows, and its words."""
+
+RANGE_LABELS = {ExitCode.PASSED: "RANGE FOUND", ExitCode.REGRESSED: "NO VALUE HOLDS"}
+"""The search of a range expects no verdict."""
 
 MAX_NAMED_EXPERIMENTS = 3
 """Experiments that the first line names; the columns name them all."""
@@ -107,7 +110,7 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     labels = [column["label"] for column in document["columns"]]
     wrapper = TextWrapper(width, subsequent_indent="  ", break_on_hyphens=False)
     answer = [wrap_text(sentence, width) for sentence in compare_answer.sentences(document)]
-    lines = _opening(document, wrapper.fill(str(headline(document, symbols))), answer)
+    lines = opening(document, wrapper.fill(str(headline(document, symbols))), answer)
     lines += _timeline_lines(document, symbols, width)
     if meanings := label_meanings(document):
         lines += ["", *map(wrapper.fill, meanings)]
@@ -126,7 +129,7 @@ def render_markdown(document: CompareDocument, *, details: bool = False) -> str:
     body = [[join_nonempty(", ", row.section, row.label), *row.texts] for row in rows if row.cells]
     answer = [markdown.escape(sentence) for sentence in compare_answer.sentences(document)]
     blocks = [
-        *_opening(document, f"**{markdown.escape(str(headline(document, UNICODE)))}**", answer),
+        *opening(document, f"**{markdown.escape(str(headline(document, UNICODE)))}**", answer),
         markdown.table([headings, *body]),
         markdown.escape(legend(document, rows, DETAILS_LEGEND if details else "")),
         *(f"- {markdown.escape(note)}" for note in column_notes(document)),
@@ -142,7 +145,10 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     verdict, label = VERDICT_AND_LABEL[ExitCode(document["exit_code"])]
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     column_count = len(document["columns"])
-    if len(names) > MAX_NAMED_EXPERIMENTS:
+    if "range" in document:
+        label = RANGE_LABELS.get(ExitCode(document["exit_code"]), label)
+        experiments = f"{column_count} {plural(column_count, 'value')} in {names[0]}"
+    elif len(names) > MAX_NAMED_EXPERIMENTS:
         experiments = f"{len(names)} experiments"
     elif len(names) == 1 and column_count > 1:
         experiments = f"{column_count} variants of {names[0]}"
@@ -167,7 +173,7 @@ def has_faults(document: CompareDocument) -> bool:
     return any(series["kind"] == "fault" for column in document["columns"] for series in column["over_time"])
 
 
-def _opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
+def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
     """The answer comes first, unless the exit code needs an explanation."""
     return [*answer, verdict] if document["exit_code"] == ExitCode.PASSED else [verdict, *answer]
 
@@ -177,7 +183,7 @@ def column_notes(document: CompareDocument) -> Iterator[str]:
     for column in document["columns"]:
         label = printable(label_text(column["label"]))
         for verdict, example in column["why"].items():
-            if verdict != "pass":
+            if verdict != "pass" and "range" not in document:  # The answer for a range already says what fails.
                 yield f"{label}: {verdict}, seed {example['seed']}: {printable(example['why'])}"
         if count := column["disturbed"]:
             yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
@@ -263,7 +269,7 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
 def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) -> Iterator[Row]:
     """Yield the verdicts, then one row per metric below the heading of its phase."""
     columns = document["columns"]
-    yield Row("verdict", [_verdict_cell(column) for column in columns])
+    yield Row("verdict", [verdict_cell(column) for column in columns])
     if details or any(_verdict_counts(column).keys() != {"pass"} for column in columns):
         yield Row("expected", [_expectation_cell(column, symbols) for column in columns])
     if details:
@@ -291,7 +297,7 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     return ", ".join([metric, *slices])
 
 
-def _verdict_cell(column: ColumnSummary) -> Cell:
+def verdict_cell(column: ColumnSummary) -> Cell:
     """Show a column's verdict, or a count per verdict if the seeds disagree."""
     counts = _verdict_counts(column)
     if not counts:
@@ -340,6 +346,12 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     if details and "difference" in value:
         change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
     return Cell(prefix + format_compared(value["median"], unit) + suffix, change, is_lower_bound, lacks_seeds)
+
+
+def spread_text(value: ColumnValue, unit: str) -> str:
+    """Return a median with the range of its seeds."""
+    median, low, high = (format_compared(number, unit) for number in (value["median"], value["min"], value["max"]))
+    return (">= " if value["at_least"] else "") + (median if low == high else f"{median} ({low} to {high})")
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:

@@ -8,7 +8,8 @@
 
 The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
 in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `columns.py` makes the columns from the
-command's options, and `document.py` summarises their results.
+command's options, `timers.py` gives them equal default timers, and `document.py` summarises their results. For a range
+of values, `range_search.py` chooses the columns instead.
 """
 
 from collections import deque
@@ -20,6 +21,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.folder import create_run_folder
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
 from chaosctl.experiment.model import Experiment
@@ -57,6 +61,14 @@ class ColumnResult(SeedResult, kw_only=True):
     checked: tuple[str, ...] = ()
     """The checks and thresholds that passed or failed, and so were not unknown."""
     timeline: Timeline | None = None
+    failed_checks: tuple[str, ...] = ()
+    thresholds: tuple[ThresholdResult, ...] = ()
+    """In the order of the file."""
+
+    @property
+    def missed_thresholds(self) -> list[int]:
+        """Their positions in the file, because several may have the same metric."""
+        return [number for number, threshold in enumerate(self.thresholds) if threshold.result == "fail"]
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:
@@ -64,6 +76,8 @@ class ColumnResult(SeedResult, kw_only=True):
         checks = [name for name, check in run.verdict.checks.items() if check.result != "unknown"]
         thresholds = [threshold.metric for threshold in run.verdict.thresholds if threshold.result != "unknown"]
         result.checked = (*checks, *thresholds)
+        result.failed_checks = tuple(name for name, check in run.verdict.checks.items() if check.result == "fail")
+        result.thresholds = tuple(replace(threshold, evidence=[]) for threshold in run.verdict.thresholds)
         result.timeline = Timeline.of(run, result.metrics)
         return result
 
@@ -95,6 +109,11 @@ class Column:
         self.job_failures: dict[int, str] = {}
 
     @property
+    def finished_count(self) -> int:
+        """How many runs have ended."""
+        return len(self.results) + len(self.job_failures)
+
+    @property
     def expected_failure(self) -> ExpectedFailure | None:
         if self.experiment.expect.verdict != "fail":
             return None
@@ -120,7 +139,7 @@ class Comparison:
     @property
     def finished_count(self) -> int:
         """How many runs have ended, in all columns."""
-        return sum(len(column.results) + len(column.job_failures) for column in self.columns)
+        return sum(column.finished_count for column in self.columns)
 
     @property
     def exit_code(self) -> ExitCode:
@@ -154,7 +173,7 @@ class Comparison:
 
 
 def fill_columns(comparison: Comparison, run_jobs: RunJobs, progress: Callable[[Comparison], None]) -> None:
-    """Run all jobs. Ctrl-C stops the comparison and keeps the results so far."""
+    """Run the columns that have not run yet. Ctrl-C stops the comparison and keeps the results so far."""
     try:
         with closing(run_jobs(_jobs(comparison))) as finished_jobs:
             for job, result in finished_jobs:
@@ -182,11 +201,13 @@ def create_folder(comparison: Comparison, results_folder: Path) -> Path:
     return create_run_folder(results_folder, "compare", comparison.seeds.start, started)
 
 
-def keep_worst_runs(comparison: Comparison, folder: Path) -> dict[int, Path]:
-    """Return the folder of each column's worst run, by column index. Simulations are repeated into `folder`."""
+def keep_worst_runs(comparison: Comparison, folder: Path, indexes: Iterable[int]) -> dict[int, Path]:
+    """Return the folder of the worst run of these columns, by their index. Simulations are repeated into `folder`."""
     folders = {}
-    for index, column in enumerate(comparison.columns):
-        if run_folder := keep_worst(column.as_sweep(), folder / comparison.column_folder_name(index)):
+    for index in indexes:
+        if run_folder := keep_worst(
+            comparison.columns[index].as_sweep(), folder / comparison.column_folder_name(index)
+        ):
             folders[index] = run_folder
     return folders
 
@@ -209,15 +230,17 @@ def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
 
 
 def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
-    """Yield the jobs seed by seed, so that the columns take turns."""
-    experiment_tomls = [dump(column.experiment) for column in comparison.columns]
+    """Yield the jobs of the columns that have not run yet, seed by seed, so that the columns take turns."""
+    new_columns = {index: each for index, each in enumerate(comparison.columns) if not each.finished_count}
+    experiment_tomls = {index: dump(column.experiment) for index, column in new_columns.items()}
     for seed in comparison.seeds:
-        for index, experiment_toml in enumerate(experiment_tomls):
+        for index, experiment_toml in experiment_tomls.items():
             yield ColumnJob(index, experiment_toml, seed)
 
 
 def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *, may_start_over: bool) -> FinishedJobs:
     """Yield each job with its result. Starting over clears the columns' results, and yields every job again."""
+    may_start_over = may_start_over and not comparison.finished_count  # Earlier columns are not among these jobs.
     all_jobs = list(jobs)
     pending_jobs = deque(all_jobs)
     while pending_jobs:

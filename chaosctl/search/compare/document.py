@@ -9,17 +9,22 @@ Only failed checks, missed thresholds and availability then decide the exit code
 always differ by chance.
 """
 
+import math
 from collections.abc import Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
 from statistics import median
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
-from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MetricKey
 from chaosctl.analysis.history.files.search_documents import (
     ColumnDifference,
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
     CompareDocument,
+    ComparedThreshold,
+    TriedValue,
     label_text,
 )
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS
@@ -27,18 +32,50 @@ from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.search.compare import Column, ColumnResult, Comparison
 from chaosctl.search.compare.differences import Values, find_differences
 from chaosctl.search.compare.over_time import Timeline, mean_series, window_length_ns
+from chaosctl.search.compare.range_search import RangeSearch
 from chaosctl.search.compare.timers import timeouts_of
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, bootstrap_interval, is_significantly_higher
-from chaosctl.support.errors import ExitCode
+from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.units import NS_PER_S
 
 
 def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> CompareDocument:
     """Return the document that `compare --json` prints. `named_metrics` are the values of `--metric`."""
-    metrics = _compare_metrics(comparison.columns)
-    differences, seeds_needed = find_differences(comparison.columns, metrics, named_metrics)
-    finished = max(len(column.results) + len(column.job_failures) for column in comparison.columns)
+    document = _summarize(comparison, named_metrics, is_rated=True)
+    differences = find_differences(comparison.columns, document["metrics"], named_metrics)
+    document["differences"], document["seeds_needed"] = differences
+    return document
+
+
+def as_range_document(search: RangeSearch, named_metrics: Sequence[str] = ()) -> CompareDocument:
+    """Return the document of `compare --vary KEY=LOW..HIGH --json`, without its `command`."""
+    columns = search.comparison.columns
+    values = []
+    for number in sorted(search.tried):
+        column = search.tried[number]
+        index, rejection = (columns.index(column), "") if isinstance(column, Column) else (None, _reason(column))
+        text, outcome = search.values.text(number), search.outcome(number)
+        values.append(TriedValue(text=text, number=number, outcome=outcome, column=index, rejection=rejection))
+    passing = [list(row) for outcome, row in groupby(values, itemgetter("outcome")) if outcome == "pass"]
+
+    document = _summarize(search.comparison, named_metrics, is_rated=False)
+    document["exit_code"] = int(search.exit_code)
+    document["range"] = {
+        "key": search.values.key,
+        "holds": [(row[0]["text"], row[-1]["text"]) for row in passing],
+        "values": values,
+        "thresholds": [
+            _compare_threshold(each, columns) for each in range(len(columns[0].experiment.expect.thresholds))
+        ],
+        "command": "",
+    }
+    return document
+
+
+def _summarize(comparison: Comparison, named_metrics: Sequence[str], *, is_rated: bool) -> CompareDocument:
+    """Return a document without `differences`. If `is_rated`, each column is compared with the first one."""
+    finished = max(column.finished_count for column in comparison.columns)
     end_ns = max((run.end_ns for column in comparison.columns for run in _timelines(column)), default=0)
     window_ns = window_length_ns(end_ns)
     return {
@@ -51,11 +88,11 @@ def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> Co
         "is_interrupted": comparison.is_interrupted,
         "window_s": window_ns / NS_PER_S,
         "columns": [_summarize_column(column, window_ns) for column in comparison.columns],
-        "metrics": metrics,
+        "metrics": _compare_metrics(comparison.columns, is_rated=is_rated),
         "highlight": sorted({name for column in comparison.columns for name in column.experiment.highlight}),
         "named_metrics": list(dict.fromkeys(named_metrics)),
-        "differences": differences,
-        "seeds_needed": seeds_needed,
+        "differences": [],
+        "seeds_needed": 0,
     }
 
 
@@ -126,13 +163,42 @@ def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
     }
 
 
-def _compare_metrics(columns: Sequence[Column]) -> list[ComparedMetric]:
+def _reason(error: BadInput) -> str:
+    return " ".join(diagnostic.what for diagnostic in error.diagnostics)
+
+
+def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThreshold:
+    """Summarise the threshold at this position of the file, with the values by which each run has judged it."""
+    threshold, *others = (column.experiment.expect.thresholds[position] for column in columns)
+    values = []
+    for column in columns:
+        judged = {seed: result.thresholds[position] for seed, result in column.results.items() if result.thresholds}
+        measured = {seed: each.value for seed, each in judged.items() if each.value is not None and each.samples}
+        at_most = measured | {seed: math.inf for seed in measured if judged[seed].is_lower_bound}
+        values.append(_summarize_values(Values(measured, at_most)))
+
+    definition = load(threshold.metric)
+    region = threshold.region and REGION_PREFIX + threshold.region
+    return {
+        "metric": threshold.metric,
+        "phase": threshold.phase,
+        "slice": list(filter(None, (threshold.side, region, threshold.f, threshold.type))),
+        "unit": definition.unit,
+        "better": definition.better,
+        "values": values,
+        "min": threshold.min if all(other.min == threshold.min for other in others) else None,
+        "max": threshold.max if all(other.max == threshold.max for other in others) else None,
+        "missed": [sum(position in each.missed_thresholds for each in column.results.values()) for column in columns],
+    }
+
+
+def _compare_metrics(columns: Sequence[Column], *, is_rated: bool) -> list[ComparedMetric]:
     results = [column.results for column in columns]
     compared: dict[str, ComparedMetric] = {}
     for column in columns:
         column.experiment.code.activate()  # Load the user's Python files, which may define further metrics.
         names = {name for result in column.results.values() for name in result.metrics}
-        compared |= {name: _compare_metric(name, results) for name in names - compared.keys()}
+        compared |= {name: _compare_metric(name, results, is_rated=is_rated) for name in names - compared.keys()}
     return [compared[name] for name in sorted(compared, key=_display_order)]
 
 
@@ -146,7 +212,7 @@ def _display_order(name: str) -> tuple[int, str, int, str]:
     return position_in_reports(metric), metric, (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
 
 
-def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) -> ComparedMetric:
+def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]], *, is_rated: bool) -> ComparedMetric:
     """Summarise one key, such as "availability/faults", in each column. A column is its results by seed."""
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
@@ -155,7 +221,7 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) ->
     values = [_summarize_values(reference)]
     for other in others:
         value = _summarize_values(other)
-        if value is not None and reference.measured:
+        if is_rated and value is not None and reference.measured:
             value = {**value, **_difference(reference, other, definition.better)}
         values.append(value)
 

@@ -355,6 +355,43 @@ class Difference(TypedDict):
     lower: int
 
 
+Outcome = Literal["pass", "fail", "unknown", "error", "rejected"]
+"""The result of one value of a range. It is "pass" only if all seeds pass, and "rejected" if the file is not valid."""
+
+
+class TriedValue(TypedDict):
+    """One value of a range. `text` is written as for `--set`, and `number` is in seconds if it is a duration."""
+
+    text: str
+    number: float
+    outcome: Outcome
+    column: int | None
+    """An index into the document's `columns`. A rejected value has none, and has the reason in `rejection`."""
+    rejection: str
+
+
+class ComparedThreshold(ComparedMetric):
+    """A threshold, with the value that it selects in each column. A bound is None if it is itself varied."""
+
+    min: float | None
+    max: float | None
+    missed: list[int]
+    """For each column, the number of seeds that missed it."""
+
+
+class RangeSummary(TypedDict):
+    """The result of `--vary KEY=LOW..HIGH`."""
+
+    key: str
+    holds: list[tuple[str, str]]
+    """The first and the last `text` of each unbroken row of values that pass."""
+    values: list[TriedValue]
+    """From the lowest to the highest."""
+    thresholds: list[ComparedThreshold]
+    command: str
+    """Repeats a seed that does not pass, at a value beside those that hold. Empty if there is none."""
+
+
 class CompareDocument(TypedDict):
     """The output of `compare --json`."""
 
@@ -378,6 +415,8 @@ class CompareDocument(TypedDict):
     """Among equal variants, at most 5 % of all comparisons have any."""
     seeds_needed: int
     """With fewer seeds, not even the clearest difference can be told from chance."""
+    range: NotRequired[RangeSummary]
+    """With a range, columns are not tested against each other, so there are no `differences`."""
     label_meanings: NotRequired[dict[str, str]]
     """What the options or the experiments in the labels are."""
     answer: NotRequired[list[str]]

@@ -1,0 +1,99 @@
+"""The HTML page of `compare --vary KEY=LOW..HIGH`: the answer, each metric plotted against the setting, and a table."""
+
+import math
+from collections.abc import Mapping
+
+from chaosctl.analysis.history.files.search_documents import CompareDocument
+from chaosctl.reports.formatting import format_bound
+from chaosctl.reports.html.search_page import (
+    FIRST_X,
+    LAST_X,
+    SPREAD_NOTE,
+    WORST_RUN_NOTE,
+    BarChart,
+    Curve,
+    Header,
+    LineChart,
+    Point,
+    RunLink,
+    Table,
+    Timelines,
+    chart_x,
+    chart_y,
+    render_search_page,
+    round_ticks,
+)
+from chaosctl.reports.searches import Headline, compare_text, range_answer, range_text
+from chaosctl.reports.searches.range_text import Plot
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.search.compare.value_range import Axis
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
+
+CHAR_WIDTH = 6
+"""Of a tick's label, in SVG units."""
+
+MAX_LOG_TICKS = 8
+
+CHART_NOTE = f"{SPREAD_NOTE} All seeds pass in the green area, and a red line is a threshold."
+
+
+def range_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
+    """Return the page. `runs` has the worst run of each value, by column number."""
+    headline, exit_code = compare_text.headline(document, UNICODE), document["exit_code"]
+    answer, meanings = range_answer.sentences(document), compare_text.label_meanings(document)
+    answer += compare_text.column_notes(document)
+    header = Header(headline, exit_code, answer, remarks=meanings)
+    if exit_code == ExitCode.PASSED:
+        header = Header(Headline("pass", "", answer[0]), exit_code, answer[1:], str(headline), meanings)
+
+    heads, *texts = range_text.table_rows(document)
+    links = [
+        runs.get(value["column"], "-") if value["column"] is not None else "-" for value in document["range"]["values"]
+    ]
+    rows: list[list[str | RunLink]] = [[*row, link] for row, link in zip(texts, links, strict=True)]
+    note = f"{range_text.table_legend(document)} {WORST_RUN_NOTE}"
+
+    parts: list[BarChart | LineChart | Table | Timelines] = [
+        _chart(plot, document, "" if number else CHART_NOTE) for number, plot in enumerate(range_text.plots(document))
+    ]
+    parts.append(Table("Values", [*heads, "worst run"], rows, note, kind="numbers"))
+    return render_search_page("comparison", header, parts)
+
+
+def _chart(plot: Plot, document: CompareDocument, note: str) -> LineChart:
+    x_title, x_axis = range_text.setting_axis(document)
+    y_axis, ticks = _y_axis(plot)
+    tried = document["range"]["values"]
+    x_of = {each["text"]: chart_x(x_axis.position(each["number"])) for each in tried}
+
+    def y_of(number: float) -> float:
+        return chart_y(y_axis.position(number))
+
+    points = []
+    for each, value in plot.points:
+        text = f"{printable(range_answer.value_text(each))}: {compare_text.spread_text(value, plot.unit)}"
+        spread_y = (y_of(value["min"]), y_of(value["max"]))
+        points.append(Point(x_of[each["text"]], y_of(value["median"]), spread_y, "≥" * value["at_least"], text))
+    x_ticks = range_text.spaced_ticks(document, LAST_X - FIRST_X, CHAR_WIDTH)
+    return LineChart(
+        plot.title,
+        [Curve.through(points, plot.name)],
+        x_title,
+        [(round(FIRST_X + place, 1), label) for place, label in x_ticks],
+        [(y_of(tick), format_bound(tick, plot.unit)) for tick in ticks],
+        note,
+        passing_x=[(x_of[low], x_of[high]) for low, high in document["range"]["holds"]],
+        thresholds_y=[y_of(bound) for bound in plot.bounds],
+    )
+
+
+def _y_axis(plot: Plot) -> tuple[Axis, list[float]]:
+    """Return an axis that spans a plot, with round ticks."""
+    low, high = plot.axis
+    if plot.axis.is_logarithmic:
+        powers = range(math.floor(math.log10(low)), math.ceil(math.log10(high)) + 1)
+        ticks = [size * 10.0**power for power in powers for size in (1, 2, 5) if low <= size * 10.0**power <= high]
+        return plot.axis, ticks[:: math.ceil(len(ticks) / MAX_LOG_TICKS)]
+    ticks = round_ticks(min(0, low), high or 1)  # With 0, a small difference looks small.
+    return Axis(ticks[0], ticks[-1]), ticks

@@ -1,0 +1,194 @@
+"""The sentences that answer `compare --vary KEY=LOW..HIGH`: which values hold, what fails elsewhere, and how surely.
+
+    All thresholds and checks hold for election_timeout_min from 180 ms to 900 ms.
+    elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
+    takeover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
+
+"From A to B" always means two values that were tried, and all tried values between them.
+"""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby, pairwise
+
+from chaosctl.analysis.history.files.search_documents import (
+    CompareDocument,
+    ComparedThreshold,
+    TriedValue,
+)
+from chaosctl.experiment.suggestions import join_names
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_bounds, join_nonempty, span_text
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT
+from chaosctl.search.statistics import failure_rate_bound
+from chaosctl.support.text import printable, space_units
+
+
+def sentences(document: CompareDocument) -> list[str]:
+    """Return the answer, and then what qualifies it."""
+    if document["is_interrupted"]:
+        return ["The search was interrupted, so it names no range, and shows only the runs that had finished."]
+    answer = _Answer(document)
+    lines = [answer.range(), *answer.failures(), *answer.undecided(), *answer.certainty(), *answer.timers()]
+    return [printable(line, limit=1000) for line in lines]
+
+
+def value_text(value: TriedValue) -> str:
+    return space_units(value["text"]).replace("%", " %")
+
+
+def threshold_name(threshold: ComparedThreshold) -> str:
+    """Return "latency-p95", or "availability (during faults, majority side)"."""
+    phase = "" if threshold["phase"] == "all" else PHASE_LABELS[threshold["phase"]]
+    scope = join_nonempty(", ", phase, *(SLICE_LABELS.get(part, part) for part in threshold["slice"]))
+    return printable(f"{threshold['metric']} ({scope})" if scope else threshold["metric"])
+
+
+class _Answer:
+    def __init__(self, document: CompareDocument) -> None:
+        self._columns, self._seeds = document["columns"], document["seeds"]
+        self._values, self._thresholds = document["range"]["values"], document["range"]["thresholds"]
+        self._name = self._columns[0]["label"][0]["key"]
+        self._holding = _runs(self._values, _holds)
+
+    def range(self) -> str:
+        goals = "thresholds and checks" if self._thresholds else "checks"
+        whole = _span(self._values)
+        if self._holding == [self._values]:
+            return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
+        if self._holding:
+            ends = (("below", self._values[0]), ("above", self._values[-1]))
+            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in ends if _holds(end) and end["number"])
+            untried = f" (nothing {beyond} was tried)" if beyond else ""
+            return f"All {goals} hold for {self._name} {self._where(_holds)}{untried}."
+        if any(value["outcome"] in ("unknown", "error") for value in self._values):
+            return f"No value of {self._name} {whole} is proven to meet all {goals}."
+        return f"No value of {self._name} that was tried {whole} meets all {goals}."
+
+    def failures(self) -> list[str]:
+        """Return a sentence for each threshold and check that fails anywhere, beginning at the low end."""
+        failures = []
+        for threshold in self._thresholds:
+            bounds = format_bounds(threshold["min"], threshold["max"], threshold["unit"])
+            missed = join_nonempty(" of ", f"{threshold_name(threshold)} misses its threshold", bounds)
+            failures.append((missed, threshold["missed"]))
+        for check, counts in self._failed_checks().items():
+            failures.append((f"The check {check} fails", counts))
+        failures = [(what, counts) for what, counts in failures if any(counts)]
+        failures.sort(key=lambda failure: [not count for count in failure[1]])
+        return [f"{what} {self._where_and_how_often(counts)}." for what, counts in failures]
+
+    def undecided(self) -> Iterator[str]:
+        """Yield a sentence for each reason why values have no verdict, with the first of them as an example."""
+        for outcome, opening in (
+            ("unknown", "No seed fails, but some prove nothing,"),
+            ("error", "Some runs ended with an error"),
+            ("rejected", "The experiment is not valid"),
+        ):
+            if values := [value for value in self._values if value["outcome"] == outcome]:
+                place = f"At {value_text(values[0])}: " if len(values) > 1 and outcome != "rejected" else ""
+                yield f"{opening} {self._where(values.__contains__)}. {place}{self._why(values[0])}"
+
+    def certainty(self) -> Iterator[str]:
+        if not self._thresholds:
+            yield "The file has no thresholds, so a value may hold and still be slow. Add yours to expect.thresholds."
+        if not self._holding:
+            yield "The values between those that were tried are untested."
+            return
+        if chance_gaps := self._chance_gaps():
+            where = self._where(chance_gaps.__contains__)
+            yield f"The seeds disagree {where}, so the values on both sides may have held only by luck."
+        if self._seeds == 1:
+            yield "One seed says little about the next run. Use --seeds 20 or more."
+            return
+        percent = math.ceil(100 * failure_rate_bound(self._seeds))
+        yield (
+            f"A value holds if all {self._seeds} seeds pass, so up to {percent} % of its runs could still fail (95 % "
+            "confidence), and more seeds may narrow the range. Values between those that were tried are untested."
+        )
+
+    def timers(self) -> Iterator[str]:
+        """Say which default timers differ between the values, and whether a step of them may have made a border."""
+        changes = []
+        for name in self._columns[0]["default_timers"]:
+            lengths_s = [each["default_timers"][name] for each in self._columns if name in each["default_timers"]]
+            if min(lengths_s) < max(lengths_s):
+                changes.append(f"{name} from {_length(min(lengths_s))} to {_length(max(lengths_s))}")
+        if not changes:
+            return
+        yield f"Each value has the default timers that `run` gives it, and these differ: {join_names(changes)}."
+
+        for lower, higher in pairwise(self._values):
+            if lower["column"] is None or higher["column"] is None or _holds(lower) == _holds(higher):
+                continue
+            if self._columns[lower["column"]]["timeout_factor"] != self._columns[higher["column"]]["timeout_factor"]:
+                factor = max(column["timeout_factor"] for column in self._columns)
+                yield (
+                    f"They change between {value_text(lower)} and {value_text(higher)}, so they may be the cause of "
+                    f"that border. To keep them equal, add --set network.timeout_factor={factor}."
+                )
+                return
+
+    def _failed_checks(self) -> dict[str, list[int]]:
+        """Return for each check in how many seeds of each column it has failed."""
+        metrics = {threshold["metric"] for threshold in self._thresholds}
+        checks = [name for column in self._columns for name in column["violated"] if name not in metrics]
+        return {check: [column["violated"].get(check, 0) for column in self._columns] for check in checks}
+
+    def _where_and_how_often(self, counts: Sequence[int]) -> str:
+        """Return at which values something fails. `counts` has the number of such seeds for each column."""
+
+        def count_at(value: TriedValue) -> int:
+            return 0 if value["column"] is None else counts[value["column"]]
+
+        def is_in_most(value: TriedValue) -> bool:
+            return 2 * count_at(value) > self._seeds
+
+        anywhere, fewest = self._where(lambda value: count_at(value) > 0), min(filter(None, counts))
+        if fewest == self._seeds:
+            return f"{anywhere}, in every seed"
+        if 2 * fewest > self._seeds:
+            return f"{anywhere}, in most seeds"
+        if any(map(is_in_most, self._values)):
+            return f"in some seeds {anywhere}, and in most {self._where(is_in_most)}"
+        return f"{anywhere}, in {'up to ' * (fewest < max(counts))}{max(counts)} of {self._seeds} seeds"
+
+    def _chance_gaps(self) -> list[TriedValue]:
+        """Return the values that separate two ranges that hold, if some seeds pass at each of them."""
+        gaps = []
+        for lower, higher in pairwise(self._holding):
+            gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
+            if all(map(self._passes, gap)):
+                gaps += gap
+        return gaps
+
+    def _passes(self, value: TriedValue) -> int:
+        return 0 if value["column"] is None else self._columns[value["column"]]["verdicts"].get("pass", 0)
+
+    def _why(self, value: TriedValue) -> str:
+        if value["column"] is None:
+            return value["rejection"][:1].upper() + value["rejection"][1:]
+        column = self._columns[value["column"]]
+        example = column["why"].get("unknown" if value["outcome"] == "unknown" else RUN_ERROR_VERDICT)
+        return example["why"] if example else next(iter(column["died"].values()), "")
+
+    def _where(self, is_meant: Callable[[TriedValue], bool]) -> str:
+        """Return "from 10 to 30 and at 50"."""
+        return join_names([_span(run) for run in _runs(self._values, is_meant)])
+
+
+def _holds(value: TriedValue) -> bool:
+    return value["outcome"] == "pass"
+
+
+def _runs(values: Sequence[TriedValue], is_meant: Callable[[TriedValue], bool]) -> list[list[TriedValue]]:
+    """Return each unbroken row of such values."""
+    return [list(run) for is_run, run in groupby(values, is_meant) if is_run]
+
+
+def _span(values: Sequence[TriedValue]) -> str:
+    first, last = value_text(values[0]), value_text(values[-1])
+    return f"at {first}" if len(values) == 1 else f"from {first} to {last}"
+
+
+def _length(seconds: float) -> str:
+    return span_text(round(seconds, 9))

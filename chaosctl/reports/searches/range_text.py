@@ -1,0 +1,218 @@
+"""Render the result of `compare --vary KEY=LOW..HIGH`: the answer, and each metric plotted against the setting.
+
+    latency-p95, threshold: at most 100 ms
+    1000 ms ┤                    ●   ●
+            │                │ ●
+     100 ms ┤╌╌╌╌╌╌╌╌╌╌╌╌│╌╌●●╌╌╌╌╌╌╌╌
+            │      ●     ●
+    19.2 ms ┤●
+    verdict  ✓     ✓     ✓  ✗✗ ✗ ✗   ✗
+             10          70        120
+
+The HTML page has the same `plots` and `table_rows`.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.search_documents import ColumnValue, ComparedMetric, CompareDocument, TriedValue
+from chaosctl.reports.ci import markdown
+from chaosctl.reports.formatting import format_bound, format_bounds, format_compared, join_nonempty
+from chaosctl.reports.searches import compare_text, range_answer
+from chaosctl.reports.searches.range_answer import threshold_name, value_text
+from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.terminal.parts import wrap_text
+from chaosctl.search.compare.value_range import Axis
+from chaosctl.support.text import align_table, printable
+
+USUAL_METRICS = ("availability", "latency-p95")
+"""What is plotted if neither the file nor `--metric` names anything."""
+
+PLOT_ROWS = 7
+MAX_PLOT_COLUMNS = 72
+
+PLOT_SIGNS = {"median": "●o", "at least": "▲^", "spread": "│|", "threshold": "╌-", "axis": "│|", "tick": "┤+"}
+"""Each in Unicode, and in ASCII."""
+
+
+class Plot(NamedTuple):
+    """One metric at each value that has measured it. `bounds` are those of its threshold."""
+
+    name: str
+    unit: str
+    points: list[tuple[TriedValue, ColumnValue]]
+    min: float | None = None
+    max: float | None = None
+
+    @property
+    def bounds(self) -> list[float]:
+        return [bound for bound in (self.min, self.max) if bound is not None]
+
+    @property
+    def axis(self) -> Axis:
+        """From the lowest seed to the highest. It includes the threshold, which is what a reader compares with."""
+        numbers = [*self.bounds, *(end for _, value in self.points for end in (value["min"], value["max"]))]
+        return Axis(min(numbers), max(numbers))
+
+    @property
+    def title(self) -> str:
+        threshold = f"threshold: {format_bounds(self.min, self.max, self.unit)}" if self.bounds else ""
+        return join_nonempty(", ", self.name + " (log scale)" * self.axis.is_logarithmic, threshold)
+
+
+def render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool = False) -> str:
+    """Return the text for a terminal. With `details`, it also has the table."""
+    answer = [wrap_text(sentence, width) for sentence in range_answer.sentences(document)]
+    lines = compare_text.opening(document, wrap_text(str(compare_text.headline(document, symbols)), width), answer)
+    lines += _plot_lines(document, symbols, width)
+    if details:
+        lines += ["", *align_table(table_rows(document))]
+    lines.append("")
+    hint = table_legend(document) if details else "For the numbers, add --all."
+    plotted = {plot.name for plot in plots(document)}
+    unplotted = [printable(name) for name in document["named_metrics"] if name not in plotted]
+    notes = [f"{name} has no plot, because no run has a value of it for the whole run." for name in unplotted]
+    notes += (*compare_text.label_meanings(document), *compare_text.column_notes(document))
+    paragraphs = (f"{_plot_legend(document, symbols)} {hint}", *notes)
+    lines += [wrap_text(paragraph, width) for paragraph in paragraphs]
+    if command := document["range"]["command"]:
+        lines.append(f"  Next: {command}")
+    return "\n".join(line.rstrip() for line in lines)
+
+
+def render_markdown(document: CompareDocument) -> str:
+    answer = [markdown.escape(sentence) for sentence in range_answer.sentences(document)]
+    headline = f"**{markdown.escape(str(compare_text.headline(document, UNICODE)))}**"
+    table = markdown.table(table_rows(document))
+    return "\n\n".join([*compare_text.opening(document, headline, answer), table, table_legend(document)])
+
+
+def plots(document: CompareDocument) -> list[Plot]:
+    """Return a plot for each threshold and each `--metric`. If there are none, return those of the usual metrics."""
+    tried, thresholds = document["range"]["values"], document["range"]["thresholds"]
+
+    def plot_of(metric: ComparedMetric, name: str, *bounds: float | None) -> Plot:
+        values = [(each, metric["values"][each["column"]]) for each in tried if each["column"] is not None]
+        return Plot(name, metric["unit"], [(each, value) for each, value in values if value], *bounds)
+
+    found = [plot_of(each, threshold_name(each), each["min"], each["max"]) for each in thresholds]
+    names = document["named_metrics"] or ([] if thresholds else [*USUAL_METRICS, *document["highlight"]])
+    of_whole_run = {
+        each["metric"]: each for each in document["metrics"] if each["phase"] == "all" and not each["slice"]
+    }
+    for name in names:
+        if name in of_whole_run and all(plot.name != name for plot in found):
+            found.append(plot_of(of_whole_run[name], printable(name)))
+    return [plot for plot in found if plot.points]
+
+
+def setting_axis(document: CompareDocument) -> tuple[str, Axis]:
+    """Return the title and the scale of the varied setting."""
+    tried = document["range"]["values"]
+    axis = Axis(tried[0]["number"], tried[-1]["number"])
+    return printable(document["range"]["key"]) + " (log scale)" * axis.is_logarithmic, axis
+
+
+def spaced_ticks(document: CompareDocument, length: float, char_width: float) -> list[tuple[float, str]]:
+    """Return the place and label of as many values as fit on an axis: first its ends, then those of the answer."""
+    tried, (_, axis) = document["range"]["values"], setting_axis(document)
+    borders = [each for each in tried if any(each["text"] in ends for ends in document["range"]["holds"])]
+    ticks: list[tuple[float, str]] = []
+    for value in (tried[0], tried[-1], *borders, *tried):
+        place, label = length * axis.position(value["number"]), printable(value_text(value))
+        if all(abs(place - other) >= char_width * ((len(label) + len(text)) / 2 + 3) for other, text in ticks):
+            ticks.append((place, label))
+    return sorted(ticks)
+
+
+def table_rows(document: CompareDocument) -> list[list[str]]:
+    """Return the headings, and a row for each value."""
+    shown = plots(document)
+    rows = [[printable(document["columns"][0]["label"][0]["key"]), "verdict", *(plot.name for plot in shown)]]
+    for tried in document["range"]["values"]:
+        column = None if tried["column"] is None else document["columns"][tried["column"]]
+        cells = [printable(value_text(tried)), compare_text.verdict_cell(column).value if column else "not valid"]
+        for plot in shown:
+            texts = (compare_text.spread_text(value, plot.unit) for each, value in plot.points if each is tried)
+            cells.append(next(texts, "-"))
+        rows.append(cells)
+    return rows
+
+
+def table_legend(document: CompareDocument) -> str:
+    return f"The table has the median of {document['seeds']} seeds, and in parentheses the lowest and the highest."
+
+
+# The plots in a terminal.
+
+
+def _plot_lines(document: CompareDocument, symbols: Symbols, width: int) -> Iterator[str]:
+    """Yield the plots one below the other, and below the last one the verdicts and the axis that they share."""
+    shown, (title, axis) = plots(document), setting_axis(document)
+    labels = [_row_labels(plot) for plot in shown]
+    margin = max(map(len, ["verdict", *(label for each in labels for label in each.values())]))
+    last_column = min(MAX_PLOT_COLUMNS, width - margin - 8)
+
+    def column_of(value: TriedValue) -> int:
+        return round(last_column * axis.position(value["number"]))
+
+    for plot, label_by_row in zip(shown, labels, strict=True):
+        yield from ("", plot.title)
+        grid = _grid(plot, [column_of(tried) for tried, _ in plot.points], last_column, symbols)
+        for row in range(max(label_by_row), -1, -1):
+            edge = _sign("tick" if row in label_by_row else "axis", symbols)
+            yield f"{label_by_row.get(row, ''):>{margin}} {edge}{''.join(grid[row])}"
+
+    verdicts = [" "] * (last_column + 1)
+    for value in sorted(document["range"]["values"], key=lambda each: each["outcome"] != "pass"):
+        # Close values share a place. The passes come first, so that none of them hides a failure.
+        verdicts[column_of(value)] = (symbols.verdicts | {"error": "!", "rejected": "-"})[value["outcome"]]
+    ticks = ""
+    for place, label in spaced_ticks(document, last_column, char_width=1):
+        ticks = ticks.ljust(margin + 2 + round(place) - len(label) // 2) + label
+    yield from (
+        "",
+        f"{'verdict':>{margin}}  {''.join(verdicts)}",
+        ticks,
+        " " * (margin + 2) + title.center(last_column),
+    )
+
+
+def _row_of(number: float, plot: Plot) -> int:
+    return round((PLOT_ROWS - 1) * plot.axis.position(number))
+
+
+def _row_labels(plot: Plot) -> dict[int, str]:
+    """Return the labels of the lowest row, the highest, and those of a threshold. A constant has only one row."""
+    ends = {_row_of(end, plot): format_compared(end, plot.unit) for end in plot.axis}
+    bounds = {_row_of(bound, plot): format_bound(bound, plot.unit) for bound in plot.bounds}
+    return bounds | ends
+
+
+def _grid(plot: Plot, columns: Sequence[int], last_column: int, symbols: Symbols) -> list[list[str]]:
+    """Return the characters of a plot by row, from the bottom. `columns` has the place of each point."""
+    grid = [[" "] * (last_column + 1) for _ in range(PLOT_ROWS)]
+    for bound in plot.bounds:
+        grid[_row_of(bound, plot)] = [_sign("threshold", symbols)] * (last_column + 1)
+    values = [(column, value) for column, (_, value) in zip(columns, plot.points, strict=True)]
+    for column, value in values:
+        for row in range(_row_of(value["min"], plot), _row_of(value["max"], plot) + 1):
+            grid[row][column] = _sign("spread", symbols)
+    for column, value in values:
+        grid[_row_of(value["median"], plot)][column] = _sign("at least" if value["at_least"] else "median", symbols)
+    return grid
+
+
+def _plot_legend(document: CompareDocument, symbols: Symbols) -> str:
+    shown = plots(document)
+    meanings = {"median": "median", "spread": "lowest to highest seed"} if shown else {}
+    if any(value["at_least"] for plot in shown for _, value in plot.points):
+        meanings["at least"] = "median is at least this"
+    if any(plot.bounds for plot in shown):
+        meanings["threshold"] = "threshold"
+    signs = [f"{_sign(name, symbols)} {meaning}" for name, meaning in meanings.items()]
+    return ", ".join([*signs, f"{symbols.verdicts['pass']} all seeds pass."])
+
+
+def _sign(name: str, symbols: Symbols) -> str:
+    return PLOT_SIGNS[name][symbols is not UNICODE]
