@@ -129,8 +129,12 @@ def _claims(page, column=2):
 # Outputs that the pages show.
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("output", PLAIN_OUTPUTS, ids=lambda output: output.command)
+def _with_marks(output):
+    marks = [pytest.mark.conformance, pytest.mark.timeout(1800)] if output.needs_many_runs else pytest.mark.thorough
+    return pytest.param(output, id=output.command, marks=marks)
+
+
+@pytest.mark.parametrize("output", [_with_marks(output) for output in PLAIN_OUTPUTS])
 def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), HOW_TO_UPDATE
 
@@ -194,6 +198,7 @@ def test_commands_exit_as_documented(page, checkout):
     if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
         skipped |= {output.command for output in write_tables.shown(page)}
     if page.name == "results.zh.md":
+        skipped |= {output.command for output in PLAIN_OUTPUTS if output.page in GUIDE}
         skipped |= {command.text for name in ("results.md", TRANSACTIONS) for command in find_commands(DOCS / name)}
     failures = []
     for command in dict.fromkeys(find_commands(page)):

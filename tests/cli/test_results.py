@@ -68,7 +68,11 @@ def calculated_numbers() -> dict[str, str]:
     [(crash_ms, _)], [(promotion_ms, _)] = quantities(crash["at"]), quantities(promotion["at"])
     standby = f"{defaults.suspect} s, {defaults.start_cost} s, {promotion_ms - crash_ms} ms"
     queue = f"{1000 / (5 + 5)}/s, {md1_latency_ms(0.8, 0.95)} ms, {md1_latency_ms(0.9, 0.95)} ms"
-    return {"What each standby saves, and what it costs": standby, "Latency rises long before a server is full": queue}
+    return {
+        "What each standby saves, and what it costs": standby,
+        "Latency rises long before a server is full": queue,
+        "The highest rate that meets a latency goal": f"{md1_highest_rate(p95_ms=50)}/s",
+    }
 
 
 def read_table(command: str) -> dict[str, list[float | str]]:
@@ -297,6 +301,31 @@ def test_latency_follows_the_queue_until_the_server_is_overloaded():
         # 30 s have only a few long queues, so these are rough. benchmarks/queueing.py measures for longer.
         assert rows[label][:4] == pytest.approx([md1_latency_ms(load, share) for load in loads], rel=0.25)
     assert rows["availability"] == pytest.approx([100, 100, 100, 100, 100 * 5 / 30], abs=4)
+
+
+def md1_highest_rate(p95_ms: float) -> int:
+    """Return the highest whole rate at which that server keeps its 95th percentile. At 100/s, its load is 1."""
+    return next(rate for rate in count(1) if md1_latency_ms((rate + 1) / 100, 0.95) > p95_ms)
+
+
+def read_output(command: str) -> str:
+    """Return on one line the first output whose command line contains `command`."""
+    return " ".join(next(each["written"] for each in CONSOLE.finditer(GUIDE) if command in each["command"]).split())
+
+
+def test_the_highest_rate_that_meets_a_latency_goal_is_that_of_the_queue():
+    output = read_output("capacity/latency-goal")
+    highest = float(re.search(r"hold for rate from 30 to ([\d.]+) ", output)[1])
+    most_fail = float(re.search(r"in most from ([\d.]+) ", output)[1])
+    assert 0.9 * md1_highest_rate(p95_ms=50) <= highest <= md1_highest_rate(p95_ms=50)
+    assert most_fail == pytest.approx(md1_highest_rate(p95_ms=50), rel=0.05)
+
+
+def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_the_goal():
+    output = read_output("raft-election/jitter")
+    lowest_ms, highest_ms = map(float, re.search(r"hold for \w+ from (\d+) ms to (\d+) ms", output).groups())
+    assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
+    assert re.search(r"elections misses .*? from 50 ms .* takeover-time misses .*? to 2 s", output)
 
 
 def test_the_leader_limits_throughput_by_its_messages():
