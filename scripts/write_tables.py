@@ -6,6 +6,7 @@
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
+A cell is the median of the seeds. If the place ends in `/spread`, it is their lowest and highest value.
 An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
 part up to the next command. Tests fail if a page is out of date, or if a sentence of the guide no longer follows from
 its table (tests/cli/test_results.py).
@@ -29,6 +30,7 @@ from chaosctl.reports.formatting import format_metric
 ROOT = Path(__file__).parents[1]
 PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")))
 COLUMNS = "100"
+SPREAD = "/spread"
 
 TABLE = re.compile(
     r"^    (?P<command>chaosctl compare .+)\n\n"
@@ -108,8 +110,9 @@ def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[st
     lines.append(["verdict", *map(_verdict, columns)])
     metrics = {"/".join((entry["metric"], entry["phase"], *entry["slice"])): entry for entry in document["metrics"]}
     for label, place in rows:
-        metric = metrics.get(place, {"values": [None] * len(columns), "unit": ""})
-        lines.append([label, *(_cell(value, metric["unit"]) for value in metric["values"])])
+        metric = metrics.get(place.removesuffix(SPREAD), {"values": [None] * len(columns), "unit": ""})
+        statistics = ("min", "max") if place.endswith(SPREAD) else ("median",)
+        lines.append([label, *(_cell(value, statistics, metric["unit"]) for value in metric["values"])])
     return [f"| {' | '.join(line)} |" for line in lines]
 
 
@@ -121,10 +124,10 @@ def _verdict(column: dict[str, Any]) -> str:
     )
 
 
-def _cell(value: dict[str, Any] | None, unit: str) -> str:
+def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) -> str:
     if value is None:
         return "-"
-    text = format_metric(float(f"{value['median']:.3g}"), unit)
+    text = " .. ".join(dict.fromkeys(format_metric(float(f"{value[name]:.3g}"), unit) for name in statistics))
     return f">= {text}" if value["at_least"] else text
 
 

@@ -43,6 +43,13 @@ def test_each_picture_is_drawn_from_the_command_above_it():
     assert named == {picture: experiments for picture, (experiments, _) in PICTURES.items()}
 
 
+def test_tables_have_ten_seeds_unless_little_is_left_to_chance():
+    """Ten seeds that do not overlap are significant even among two thousand tests: 4 / C(20, 10) < 0.05 / 2000."""
+    scripted_or_always_busy = ("paxos/{", "capacity/{no-retries", "capacity/leader-limit", "leader-workers/bottleneck")
+    for table in TABLE.finditer(GUIDE):
+        assert any(word in table["command"] for word in ("--seeds 10 ", *scripted_or_always_busy)), table["command"]
+
+
 def test_the_experiments_that_the_text_names_exist():
     assert set() < set(re.findall(r"`([\w-]+/[\w-]+)`", GUIDE)) <= set(experiment_names())
 
@@ -78,7 +85,8 @@ def calculated_numbers() -> dict[str, str]:
 def read_table(command: str) -> dict[str, list[float | str]]:
     """Return the rows of the first table whose command line contains `command`.
 
-    The row `| latency | 7 ms | - |` becomes `{"latency": [7.0, "-"]}`.
+    The row `| latency | 7 ms | - |` becomes `{"latency": [7.0, "-"]}`. The spread below it becomes the two rows
+    "latency, lowest" and "latency, highest".
     """
     markdown = next(table["written"] for table in TABLE.finditer(GUIDE) if command in table["command"])
     _header, _alignment, *lines = markdown.splitlines()
@@ -86,7 +94,12 @@ def read_table(command: str) -> dict[str, list[float | str]]:
     rows = {}
     for line in lines:
         label, *cells = line.strip("| ").split(" | ")
-        rows[label] = [parse_cell(cell) for cell in cells]
+        if label == "... lowest and highest":
+            above = next(reversed(rows))
+            rows[f"{above}, lowest"] = [parse_cell(cell.split(" .. ")[0]) for cell in cells]
+            rows[f"{above}, highest"] = [parse_cell(cell.split(" .. ")[-1]) for cell in cells]
+        else:
+            rows[label] = [parse_cell(cell) for cell in cells]
     return rows
 
 
@@ -142,7 +155,8 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
     assert both_serve > 0
     assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
-    assert rows["outage, side of three nodes"][:2] == pytest.approx([0.25, 0.25], abs=0.03)
+    request_timeout_s = 0.9 * 0.3
+    assert rows["outage, side of three nodes"][:2] == pytest.approx([request_timeout_s] * 2, abs=0.01)
 
 
 def test_the_timeout_is_most_of_every_election():
@@ -154,6 +168,7 @@ def test_the_timeout_is_most_of_every_election():
     assert max(takeovers_s) < 0.3
 
     assert all(0.2 <= outage_s <= 0.25 for outage_s in rows["longest outage"])
+    assert max(rows["longest outage, lowest"]) < min(rows["longest outage, highest"])
 
     # The fault lasts 1 s. After the takeover, all clients are served.
     expected_percent = [100 * (1 - takeover_s) for takeover_s in takeovers_s]
@@ -226,9 +241,22 @@ def test_two_phase_commit_needs_one_round_more_than_tcc():
     assert tcc_syncs > two_phase_commit_syncs
 
 
-def test_half_a_transfer_is_seen_less_often_with_two_phases():
-    two_phase_commit, tcc, *others = read_table("fractured-reads")["audits that saw half a transfer"]
-    assert all(0 < percent < min(others) for percent in (two_phase_commit, tcc))
+def test_xa_wins_on_the_fast_network_and_tcc_on_the_slow_one():
+    sync_ms = 1
+    counts = [(4, 2), (3, 4)]  # The round trips, with that of the client, and the syncs of XA and of TCC.
+    expected_ms = [trips * 2 * link_ms + syncs * sync_ms for link_ms in (0.25, 2.5) for trips, syncs in counts]
+    assert read_table("network.latency=0.25ms")["latency, median"] == expected_ms
+
+
+def test_a_crash_shows_half_transfers_without_two_phases_and_a_normal_day_with_an_outbox():
+    rows = read_table("fractured-reads")
+    whole_run, before = (f"audits that saw half a transfer, {when}" for when in ("whole run", "before the crash"))
+    assert min(rows[whole_run]) > 0
+    assert max(rows[f"{whole_run}, highest"][:2]) < min(rows[f"{whole_run}, lowest"][2:])
+
+    *lowest, outbox_lowest = rows[f"{before}, lowest"]
+    *highest, _ = rows[f"{before}, highest"]
+    assert max(lowest) < min(highest) <= max(highest) < outbox_lowest
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():
@@ -238,7 +266,7 @@ def test_participants_are_in_doubt_until_the_coordinator_is_back():
 
 
 def test_two_phase_commit_is_slow_and_far_slower_with_contention():
-    rows = read_table("transfers/claim")
+    rows = read_table("system.pattern=two-phase-commit,outbox")
     # Transfers are either spread over all accounts, or all use the same two hot accounts.
     spread, hot, outbox_spread, outbox_hot = rows["transfers per second"]
     assert outbox_spread / spread == pytest.approx(2, rel=0.15)
@@ -278,7 +306,9 @@ def test_only_a_placement_without_a_majority_in_one_region_survives_its_loss():
     # The last heartbeat left up to 0.1 s before the crash. Pre-vote and vote each take a round trip of 0.22 s.
     assert 1 - 0.1 + 2 * 0.22 < spread_s < 2 + 2 * 0.22
     availability = table["availability while the US region is down"]
-    assert availability == [0, 0, pytest.approx(100 * (1 - spread_s / 10), abs=3)]
+    # A request may wait for the new leader, at most for the clients' timeout of 1 s.
+    assert availability[:2] == [0, 0]
+    assert 100 * (1 - spread_s / 10) - 3 < availability[2] < 100 * (1 - (spread_s - 1) / 10)
 
 
 def md1_latency_ms(load: float, share: float) -> float:
@@ -300,6 +330,9 @@ def test_latency_follows_the_queue_until_the_server_is_overloaded():
     for label, share in (("latency, median", 0.5), ("latency, 95th percentile", 0.95)):
         # 30 s have only a few long queues, so these are rough. benchmarks/queueing.py measures for longer.
         assert rows[label][:4] == pytest.approx([md1_latency_ms(load, share) for load in loads], rel=0.25)
+    for column in (2, 3):
+        lowest_ms, highest_ms = (rows[f"latency, 95th percentile, {end}"][column] for end in ("lowest", "highest"))
+        assert lowest_ms < md1_latency_ms(loads[column], 0.95) < highest_ms
     assert rows["availability"] == pytest.approx([100, 100, 100, 100, 100 * 5 / 30], abs=4)
 
 
