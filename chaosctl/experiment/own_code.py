@@ -7,6 +7,7 @@ The name stays "chain.py", and does not become an absolute path. Results contain
 checkouts must be comparable. Only the key `code_folder` of a loaded experiment says where the files are.
 """
 
+import inspect
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -18,6 +19,9 @@ from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
+from chaosctl.node.pattern import Pattern
+from chaosctl.node.variables import shows_variables
+from chaosctl.support.error_messages import place_of
 from chaosctl.support.user_code import UserCode, is_user_file
 
 NO_FILE = "<text>"
@@ -79,6 +83,7 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
             diagnostics.add(path, f"{name}: {problem}")
         checks += filter(is_user_file, catalogue.load_pattern(name).checks)
     diagnostics.raise_if_any()
+    invariants = [each for name in patterns.values() for each in catalogue.load_pattern(name).invariants_by_name]
 
     for name in checks:
         catalogue.load_check(name)  # Report its errors now, and not after the run.
@@ -92,16 +97,43 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
         patterns=(*catalogue.patterns, *patterns.values()),
         faults=(*catalogue.faults, *_files_at(data, FAULT_KEYS).values()),
         workloads=(*catalogue.workloads, *_files_at(data, WORKLOAD_KEYS).values()),
-        checks=(*catalogue.checks, *checks),
+        checks=(*catalogue.checks, *checks, *invariants),
         dimensions_by_metric=lambda: dimensions,
     )
 
 
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
-    """Yield the errors in the workloads and checks that the user's pattern declares."""
+    """Yield the errors in the workloads, checks and invariants that the user's pattern declares."""
     pattern = catalogue.load_pattern(file)
     yield from _name_errors("workload", pattern.workloads, catalogue.workloads)
     yield from _name_errors("check", pattern.checks, catalogue.all_checks)
+    yield from _invariant_errors(pattern, catalogue.all_checks)
+
+
+def _invariant_errors(pattern: Pattern, check_names: Sequence[str]) -> Iterator[str]:
+    invariants: object = pattern.invariants
+    if not isinstance(invariants, tuple | list) or not all(map(_is_named_function, invariants)):
+        yield "`invariants` must be a tuple of functions with `def` and one argument, such as (one_leader,)."
+        return
+    for name, invariant in pattern.invariants_by_name.items():
+        if name in check_names:
+            yield f'{place_of(invariant)}: a built-in check is called "{name}" too. Rename this invariant.'
+    for invariant in invariants:
+        if invariant not in pattern.invariants_by_name.values():
+            yield f"{place_of(invariant)}: another invariant is called {invariant.__name__} too. Rename one of them."
+    if invariants and not any(map(shows_variables, pattern.roles.values())):
+        yield "`invariants` have nothing to read. Give a role the method `variables()`."
+
+
+def _is_named_function(value: object) -> bool:
+    """Return whether a value can be an invariant. A lambda has no name for its check."""
+    if not inspect.isfunction(value) or inspect.iscoroutinefunction(value) or not value.__name__.isidentifier():
+        return False
+    try:
+        inspect.signature(value).bind("nodes")
+    except TypeError:
+        return False
+    return True
 
 
 def _name_errors(noun: str, names: object, known_names: Sequence[str]) -> Iterator[str]:

@@ -50,6 +50,9 @@ Rate = Annotated[float, msgspec.Meta(ge=0, lt=1)]
 Placement = dict[str, list[str]]
 """Role name to the nodes that host it, in the order of the node list."""
 
+Invariant = Callable[[Mapping[str, Any]], bool]
+"""Gets the `Role.variables` of each node that shows any, as `nodes["n1"].term`, and returns whether a rule holds."""
+
 Backend = Literal["embedded", "postgresql", "mariadb"]
 """The kind of a node's database: embedded in its store, or a server that the run starts."""
 
@@ -191,6 +194,8 @@ class Pattern:
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
+    invariants: tuple[Invariant, ...] = ()
+    """Rules that must hold after every step of a node. Each is a check: `def one_leader` is called "one-leader"."""
     tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
     """The faults under which it claims to pass its checks. `sweep --swarm` brings no others."""
     ordered_links: bool = False
@@ -201,6 +206,11 @@ class Pattern:
     def __post_init__(self) -> None:
         if unknown := [name for name in self.tolerates if name not in get_args(Tolerated)]:
             raise ValueError(f'tolerates: unknown fault "{unknown[0]}". Valid: {", ".join(get_args(Tolerated))}.')
+
+    @cached_property
+    def invariants_by_name(self) -> dict[str, Invariant]:
+        """The invariants, by the names of their checks."""
+        return {invariant.__name__.replace("_", "-").strip("-"): invariant for invariant in self.invariants}
 
     def servers(self, options: Mapping[str, object], placement: Mapping[str, Sequence[str]]) -> dict[str, Backend]:
         """Return which nodes have a database server of which kind."""

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.node.host import Host, Settings
+from chaosctl.node.host import Settings
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import MessageEncoder
 
@@ -70,11 +70,11 @@ class EventReporter:
         self._event_count = 0
         self._drops_by_reason: Counter[str] = Counter()
 
-    def start(self, host: Host) -> None:
+    def start(self, is_drained: Callable[[], bool]) -> None:
         """Resend the events from before the last crash. From now on, each sync tidies the outbox and is reported."""
         if self._is_enabled:
             self._outbox.resend_stored()
-            self._store.before_commit = partial(self._outbox.delete_sent, host)
+            self._store.before_commit = partial(self._outbox.delete_sent, is_drained)
             self._store.after_commit = self._report_sync
 
     # Events
@@ -176,9 +176,9 @@ class Outbox:
         for key in sorted(keys):
             self._send(key, self._store.memory[key])
 
-    def delete_sent(self, host: Host) -> None:
+    def delete_sent(self, is_drained: Callable[[], bool]) -> None:
         """Delete the events that were sent, unless a crash could still lose their lines."""
-        if self._sent_keys and host.is_drained():
+        if self._sent_keys and is_drained():
             for key in self._sent_keys:
                 self._store.write(key, None)
             self._sent_keys.clear()

@@ -90,6 +90,13 @@ class Role(Generic[OptionsT_co]):
     async def start(self) -> None:
         """Load state from disk and spawn background tasks. Runs at each start of the node, before any handler."""
 
+    def variables(self) -> dict[str, Any]:
+        """Return what `Pattern.invariants` and reports may see of this role, as JSON values by name.
+
+        The node calls it after each step, once `start` has returned. It must change nothing, and not read the clock.
+        """
+        return {}
+
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
         """Handle an administrator's command, which an `operator` fault sends. It is one of `operator_commands`."""
 

@@ -15,6 +15,9 @@ TaskFunction = Callable[..., Coroutine[Any, Any, None]]
 class Scheduler(Protocol):
     """Runs the tasks of one incarnation of a node. Durations are in true run time."""
 
+    after_step: Callable[[], None] | None
+    """Is called in the context of a task each time that it has waited or ended. If it raises, the node ends."""
+
     def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
         """Run `function(*arguments)` soon, in a task with a copy of `context`. If it raises, the node ends."""
 

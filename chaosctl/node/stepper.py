@@ -48,6 +48,7 @@ class Stepper:
         self.timers: dict[Timer, None] = {}
         """The timers that can still fire, oldest first."""
         self.ready: list[Task] = []
+        self.after_step: Callable[[], None] | None = None
         self._on_timer = on_timer
         self._shuffle = shuffle
         self._current: Task | None = None
@@ -70,6 +71,8 @@ class Stepper:
                 self._shuffle(batch)
             for task in batch:
                 self._step(task)
+                if self.after_step and not self._is_closed:
+                    self._end_step(task, self.after_step)
                 if self._is_closed:
                     self.close()
                     return
@@ -119,6 +122,13 @@ class Stepper:
         if not self._is_closed:
             self._on_timer(timer)
             self.timers[timer] = None
+
+    def _end_step(self, task: Task, after_step: Callable[[], None]) -> None:
+        self._current = task  # The output may set off a crash, and `close` cannot enter a context that is in use.
+        try:
+            task.context.run(after_step)
+        finally:
+            self._current = None
 
     def _step(self, task: Task) -> None:
         """Run a task until it waits or ends."""

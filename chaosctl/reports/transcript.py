@@ -28,6 +28,7 @@ from chaosctl.analysis.history.files.node_logs import MAX_LINE_BYTES, LogLine, r
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
@@ -219,6 +220,8 @@ def _fault_entry(row: FaultRow) -> _Entry:
 
 
 def _event_entry(row: EventRow) -> _Entry:
+    if change := change_in(row):
+        return _Entry(row.node, "variables", change_words(change) or "none yet")
     if row.role != RUNNER:
         return _Entry(row.node, "emitted", row.event + _as_suffix(_fields_text(row.fields)))
     fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}

@@ -106,6 +106,12 @@ def node_exit_line(error: BaseException) -> str:
     return blame(error)
 
 
+def place_of(function: object) -> str:
+    """Return where a function is defined, such as "ids.py, line 12"."""
+    code = getattr(function, "__code__", None)
+    return f"{os.path.basename(code.co_filename)}, line {code.co_firstlineno}" if code else repr(function)
+
+
 def is_in_user_code(error: BaseException) -> bool:
     """Return whether an exception came through one of the user's files."""
     return _innermost_user_frame(next(_flatten(error))) is not None

@@ -8,6 +8,7 @@ import inspect
 from typing import TYPE_CHECKING, cast
 
 from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.patterns import load_pattern
 from chaosctl.support import registry
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import is_user_file
@@ -89,6 +90,9 @@ CHECKS: dict[str, str] = {
 ISOLATION = "chaosctl.analysis.checks.isolation.check:Isolation"
 """The class that checks every isolation level. Experiments name one of `LEVELS`."""
 
+INVARIANT = "chaosctl.analysis.checks.invariants:InvariantCheck"
+"""The class that checks each function in `Pattern.invariants`."""
+
 CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
     "lease": {
         "leases-disjoint": "chaosctl.analysis.checks.consensus.old_leaders:LeasesDisjoint",
@@ -163,10 +167,10 @@ QUEUE_CHECKS = ("total-queue", "fifo-queue")
 """Checks of queues. They accept a model only to learn whether values are `[queue, message]` or bare messages."""
 
 
-def load_check(name: str, model: "Model | None" = None) -> "Check":
+def load_check(name: str, model: "Model | None" = None, *, pattern: str = "") -> "Check":
     """Return the built-in check of this name, or the check in a user's file if the name is a path.
 
-    Only OBJECT_CHECKS and QUEUE_CHECKS take a `model`.
+    Any other name is that of an invariant of the `pattern`. Only OBJECT_CHECKS and QUEUE_CHECKS take a `model`.
     """
     if is_user_file(name):
         check = registry.load_user_class(name, method="judge", attributes=["needs"])()
@@ -175,6 +179,8 @@ def load_check(name: str, model: "Model | None" = None) -> "Check":
         return cast("Check", check)
     if name in LEVELS:
         return cast("Check", registry.load(ISOLATION)(name))
+    if name not in CLASSES:
+        return cast("Check", registry.load(INVARIANT)(load_pattern(pattern), name))
     check_type = registry.load(CLASSES[name])
     return cast("Check", check_type() if model is None else check_type(model))
 

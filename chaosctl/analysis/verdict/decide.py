@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Check, Timing, timing_of
+from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
@@ -142,7 +143,8 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     """Return the checks that can find a violation in the beginning of a run whose times are made up."""
     names = dict.fromkeys([*check_names, *([] if info.tolerates_exits else ["no-exceptions"])])
-    return [name for name in names if timing_of(load_check(name)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
+    timings = {name: timing_of(load_check(name, pattern=info.pattern)) for name in names}
+    return [name for name, timing in timings.items() if timing not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
 
 
 def end_state_checks(check_names: Sequence[str]) -> dict[str, Check]:
@@ -161,14 +163,14 @@ def _judge_counterexample(
     """Return the violated checks, and those that should be. That any other passes in so few steps means nothing."""
     checks = dict.fromkeys(expect.violates, untested("The search found no run that also violates this check."))
     for name in checks_of_prefix(check_names, recording.info):
-        result = run_check(name, load_check(name), recording)
+        result = run_check(name, load_check(name, pattern=recording.info.pattern), recording)
         if result.result is Verdict.FAIL and not result.overdue:
             checks[name] = result
     return checks
 
 
 def _judge_without_time_advice(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
-    result = run_check(name, load_check(name, model), recording)
+    result = run_check(name, load_check(name, model, pattern=recording.info.pattern), recording)
     # If the check misses something that may still happen, it fails only if the system had enough time.
     return with_blamed_fault(replace(decide_overdue(result, recording), rank=result.rank), recording)
 
@@ -183,7 +185,7 @@ def run_check(
     try:
         result = check.judge(recording)
     except Exception as error:
-        if is_user_file(name):
+        if is_user_file(name) or isinstance(check, InvariantCheck):
             raise  # The user wrote this check, and needs to see its error.
         # Nodes can report anything. A built-in check that cannot read their output has no result.
         why = f"This check does not fit what was recorded ({type(error).__name__}: {error})."

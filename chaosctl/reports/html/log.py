@@ -18,6 +18,7 @@ from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.analysis.history.records import NOT_SENT, EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.formatting import join_nonempty
@@ -35,7 +36,7 @@ from chaosctl.reports.sequence.threads import (
     entries_between,
     work_id,
 )
-from chaosctl.reports.sequence.words import answer_words, sent_words, words_for
+from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
 from chaosctl.reports.transcript import Row, rows_in_order
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
@@ -230,11 +231,11 @@ class _Steps:
         kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif row.event in kinds or row.event in info.event_captions or row.event in info.milestones:
+        elif row.event in kinds or row.event in info.event_captions or row.event in info.milestones or change_in(row):
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
-                text=words_for(row.event, row.fields, info.event_captions.get(row.event)),
+                text=event_words(row, info),
                 kind=kinds.get(row.event, "event"),
                 operation=None if row.event in kinds else _operation_of(event.thread),
                 transaction=work_id(info, row.fields),

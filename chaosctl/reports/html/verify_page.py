@@ -29,7 +29,7 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
         checks = printable(", ".join(violation["violates"]))
         rows = [(checks, replace(write_run_page(run, folder), text="diagram and evidence")) for run in runs]
         yield Table("Counterexample", ("failed checks", "report"), rows)
-        yield Table("Steps", (), list(verify_text.step_rows(violation["steps"])))
+        yield Table("Steps", (), list(verify_text.step_rows(violation)))
         commands = verify_text.next_commands(violation)
         yield Table("Next", (), list(commands.items()))
     elif document["finished"]:

@@ -11,10 +11,10 @@ A pass says nothing about larger runs, so its report also lists what the search 
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from textwrap import fill
 
-from chaosctl.analysis.history.files.search_documents import Step, VerifyDocument, Violation
+from chaosctl.analysis.history.files.search_documents import VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline
 from chaosctl.reports.sequence.counterexample import input_words, slow_sync_words, with_duplicates_marked
 from chaosctl.reports.symbols import Symbols
@@ -30,7 +30,7 @@ def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
     lines += [_wrapped("  ", sentence, width) for sentence in [*summary(document), tested_line(document)]]
     if violation := document["counterexample"]:
         lines.append("")
-        lines += [_wrapped(f"{number:>4}  ", text, width) for number, text in step_rows(violation["steps"])]
+        lines += [_wrapped(f"{number:>4}  ", text, width) for number, text in step_rows(violation)]
         lines += ["", *(f"  {purpose}: {command}" for purpose, command in next_commands(violation).items())]
     elif document["finished"]:
         lines += ["", *(f"  {row}" for row in align_table([BOUNDS_HEADINGS, *bounds_rows(document)])), ""]
@@ -64,15 +64,18 @@ def tested_line(document: VerifyDocument) -> str:
     return f"Tested: {printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
 
 
-def step_rows(steps: Sequence[Step]) -> Iterator[tuple[str, str]]:
+def step_rows(violation: Violation) -> Iterator[tuple[str, str]]:
     """Yield the number of each step, and a sentence such as "n2 receives vote from n1: term 2"."""
-    for number, (step, is_duplicate) in enumerate(with_duplicates_marked(steps), 1):
+    changes = dict(enumerate(violation.get("changes", ()), 1))
+    for number, (step, is_duplicate) in enumerate(with_duplicates_marked(violation["steps"]), 1):
         text = f"{step.node} {input_words(step)}{' again' if is_duplicate else ''}"
         if fields := [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]:
             text += f": {printable(', '.join(fields))}"
         if step.syncs is not None:
             text += f"; then it {slow_sync_words(step.syncs)}"
         yield str(number), escape_controls(text)
+        if changes.get(number):
+            yield "", printable(f"so {changes[number]}")
 
 
 def next_commands(violation: Violation) -> dict[str, str]:
@@ -97,6 +100,7 @@ def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
     texts_by_label = {
         "operations": [f"{number}. {text}" for number, text in enumerate(operations, 1)],
         "compared": [", ".join(document["compared"]) or "nothing"],
+        "invariants": [", ".join(document["invariants"])] if document["invariants"] else [],
         "undecided": [f"{why}: {', '.join(checks)}" for why, checks in undecided.items()],
         "held fixed": document["held_fixed"],
     }

@@ -14,13 +14,14 @@ from chaosctl.analysis.history.files.search_documents import Step as Input
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.notes import event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import work_id
-from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.sequence.words import answer_words, event_words, request_words, words_for
 from chaosctl.reports.transcript import body_of, rows_in_order
 from chaosctl.support.text import plural, printable
 
@@ -100,8 +101,11 @@ class Counterexample:
         if row.role == RUNNER:
             if row.event == Died.event_name():
                 yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
+        elif change_in(row):
+            if (text := event_words(row, info)) and (row.time or is_evidence):  # At time 0, all nodes start.
+                yield note(text=text, is_evidence=is_evidence)
         elif is_evidence or kind != "event" or row.event in info.event_captions or row.event in info.milestones:
-            text = words_for(row.event, row.fields, info.event_captions.get(row.event))
+            text = event_words(row, info)
             yield note(text=text, kind=kind, is_evidence=is_evidence, transaction=work_id(info, row.fields))
 
     def _of_answer(self, row: Operation) -> Arrow:

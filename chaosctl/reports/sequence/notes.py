@@ -3,6 +3,7 @@
 a crash, pause or stall    a note on its nodes where it begins, and one where it ends
 another fault              the same, but across all lifelines
 an event                   a note on its node, if it is evidence, changes the leader, or has a caption (words.py)
+a change of variables      a note on its node
 """
 
 from collections import Counter
@@ -18,7 +19,7 @@ from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
-from chaosctl.reports.sequence.words import circumstances_of, words_for
+from chaosctl.reports.sequence.words import circumstances_of, event_words
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
@@ -36,7 +37,7 @@ class Notes:
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: duration is over)" if recording.complete else " (by chaosctl)"
-        self._event_counts = Counter(event.row.event for event in scene.events)
+        self._event_counts = Counter(event.name for event in scene.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
         """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
@@ -80,11 +81,11 @@ class Notes:
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
-                text=words_for(row.event, row.fields, self._info.event_captions.get(row.event)),
+                text=event_words(row, self._info),
                 kind=event_kind(row, self._info),
                 is_evidence=row.id in self._scene.evidence.events,
                 rank=rank,
-                topic=row.event,
+                topic=event.name,
                 transaction=work_id(self._info, row.fields),
             )
 
@@ -98,7 +99,7 @@ class Notes:
             return None
         if event_kind(row, self._info) != "event" or event in scene.milestone_events:
             return Rank.TURN
-        is_rare = self._event_counts[row.event] <= len(self._info.nodes)
+        is_rare = self._event_counts[event.name] <= len(self._info.nodes)
         return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP
 
 

@@ -23,6 +23,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.faults.node_faults import Operator
+from chaosctl.node.variables import VARIABLES_CHANGED
 from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
     Action,
@@ -260,7 +261,7 @@ def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Sce
     return replace(
         scene,
         entries=[entry for span in merge_spans(spans) for entry in entries_between(recording, *span)],
-        shown_events=leader_events.union(info.event_captions, info.milestones),
+        shown_events=leader_events.union(info.event_captions, info.milestones, [VARIABLES_CHANGED]),
         leader_events=leader_events,
     )
 

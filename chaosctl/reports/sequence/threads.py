@@ -22,10 +22,12 @@ Other programs record no causes. There, the message that a node has just receive
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.transcript import Row, body_of, rows_in_order
@@ -93,8 +95,11 @@ class Emitted:
     thread: Thread
     causes: "list[Action]" = field(repr=False)
 
-    @property
+    @cached_property
     def name(self) -> str:
+        """What it shares with its like. A step that cuts a log is not like the many that append to it."""
+        if change := change_in(self.row):
+            return " ".join(sorted({f"{edit.path[0]}{'-' if edit.removed else '='}" for edit in change.edits}))
         return self.row.event
 
     @property
@@ -248,7 +253,8 @@ class _Tracker:
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         is_repeat = row.id in self._event_ids  # A node sends its durable events again after a restart.
-        if is_repeat or (row.role == RUNNER and row.event in ("synced", "cpu_used")):
+        is_without_news = (change := change_in(row)) and (not change_words(change) or row.time <= 0)
+        if is_repeat or is_without_news or (row.role == RUNNER and row.event in ("synced", "cpu_used")):
             return None
         if row.id:
             self._event_ids.add(row.id)

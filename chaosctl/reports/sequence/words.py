@@ -11,7 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.analysis.history.records import EventRow
+from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import error_name
@@ -62,6 +64,13 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
     first, *others = caption.split(", ")
     clauses = [clause for clause in others if all(map(fill, _PLACEHOLDER.finditer(clause)))]
     return printable(", ".join(_PLACEHOLDER.sub(fill, clause).strip() for clause in [first, *clauses]))
+
+
+def event_words(row: EventRow, info: RunInfo) -> str:
+    """Return the words for an event of a node, or for a change of its variables. Raises BadInput for a damaged one."""
+    if change := change_in(row):
+        return change_words(change)
+    return words_for(row.event, row.fields, info.event_captions.get(row.event))
 
 
 def request_words(call: Call) -> str:

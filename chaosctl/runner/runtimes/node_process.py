@@ -15,7 +15,7 @@ import sqlite3
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextvars import Context
 from pathlib import Path
 from types import TracebackType
@@ -35,6 +35,9 @@ from chaosctl.support.registry import load
 
 STDIN = 0
 STDOUT = 1
+
+NODE_TASK = "node"
+"""The name of the node's own tasks, unlike those that read its input and write its output."""
 
 READ_BYTES = 1 << 16
 MAX_INPUT_LINE_BYTES = 8 << 20
@@ -112,13 +115,14 @@ class StdioHost:
         self._points.write(name, count)
 
 
-class TrioScheduler:
+class TrioScheduler(trio.abc.Instrument):
     """Implements `Scheduler` on trio. Set `nursery` before the node gets its first line."""
 
     nursery: trio.Nursery
 
     def __init__(self, slowdown: float = 1.0) -> None:
         self._slowdown = slowdown
+        self._after_step: Callable[[], None] | None = None
         self.has_ended = False
         """Whether a task has failed or was cancelled.
 
@@ -126,9 +130,26 @@ class TrioScheduler:
         they must not either.
         """
 
+    @property
+    def after_step(self) -> Callable[[], None] | None:
+        return self._after_step
+
+    @after_step.setter
+    def after_step(self, function: Callable[[], None] | None) -> None:
+        self._after_step = function
+        trio.lowlevel.add_instrument(self)  # Only now, because an instrument slows down every task.
+
+    def after_task_step(self, task: trio.lowlevel.Task) -> None:
+        if self._after_step and task.name == NODE_TASK and not self.has_ended:
+            try:
+                task.context.run(self._after_step)
+            except Exception as error:  # trio would only log it, and go on without this instrument.
+                self.nursery.start_soon(_raise, error)
+                self.has_ended = True
+
     def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
         if not self.has_ended:
-            context.run(self.nursery.start_soon, self._run_task, function, *arguments)
+            context.run(self.nursery.start_soon, self._run_task, function, *arguments, name=NODE_TASK)
 
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(max(seconds, 0) * self._slowdown)
@@ -316,6 +337,10 @@ async def _serve(host: StdioHost, node: Node) -> None:
             if line:
                 node.receive(line)
         nursery.cancel_scope.cancel()
+
+
+async def _raise(error: Exception) -> NoReturn:
+    raise error
 
 
 def _print_exception(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:

@@ -17,6 +17,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import AlwaysAnswering, Pattern, server_of
+from chaosctl.node.variables import shows_variables
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
@@ -103,7 +104,7 @@ class PatternSubject(Subject):
         return settle_s + self.extra_recovery_s if settle_s else 0.0
 
     def with_own_checks(self, names: list[str]) -> list[str]:
-        return [*self.pattern.checks, "durable-answers", "progress", *names]
+        return [*self.pattern.checks, *self.pattern.invariants_by_name, "durable-answers", "progress", *names]
 
     def message_types(self) -> list[str]:
         # Leave out what nodes exchange with clients: the request for each operation, its "_ok" answer, and errors.
@@ -202,7 +203,9 @@ class PatternSubject(Subject):
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         pattern = self.pattern
         options = pattern.options(**self.timeouts.node_options)
-        roles = tuple(pattern.role_classes(self.experiment.system.broken).values())
+        role_classes = pattern.role_classes(self.experiment.system.broken)
+        roles = tuple(role_classes.values())
+        shown = {node for name, role in role_classes.items() if shows_variables(role) for node in self.placement[name]}
         members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
         events = vocabulary.classes_by_name(roles, Event)
@@ -218,6 +221,7 @@ class PatternSubject(Subject):
             message_captions=vocabulary.captions(roles, Message),
             event_captions=vocabulary.captions(roles, Event),
             event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
+            nodes_with_variables=tuple(node for node in self.nodes if node in shown),
             milestones=tuple(name for name, event in events.items() if event.is_milestone),
             key_messages={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Message)},
             key_events={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Event)},

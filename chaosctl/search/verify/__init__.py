@@ -5,6 +5,7 @@
     model.py            each node as a state machine, whose states `fingerprint.py` tells apart
     order.py            which message may arrive next, if links keep their order
     exhaustive.py       every run of those state machines within the bounds. Start here.
+    invariants.py       the same search, which also holds the variables of the nodes against invariants
     walks.py            random runs, which go deeper and prove nothing. `coverage.py` guides them.
     observations.py     the recording of a run, and what the checks say about it
     live.py             the same steps on nodes from which nothing is left out
@@ -32,6 +33,7 @@ from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
 from chaosctl.search.verify.coverage import Coverage
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
+from chaosctl.search.verify.invariants import SearchWithInvariants
 from chaosctl.search.verify.model import Model
 from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
@@ -205,7 +207,8 @@ class Verification:
                 self._memo = Memo(self.model, self.judge)
             if operations in self._searches:
                 self._earlier_state_count += self._searches[operations].state_count
-            search = self._searches[operations] = ExhaustiveSearch(self._memo, operations, bounds)
+            search_class = SearchWithInvariants if self.scope.pattern.invariants else ExhaustiveSearch
+            search = self._searches[operations] = search_class(self._memo, operations, bounds)
             if (yield from search.run(self._confirm)):
                 return search
 

@@ -13,6 +13,7 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.counterexample import JudgedRun, gap_in, write_run
+from chaosctl.search.verify.invariants import WHAT_INVARIANTS_MISS, changes_by_step
 from chaosctl.search.verify.scope import ClientRequest, Scope
 from chaosctl.support.errors import ExitCode
 
@@ -42,6 +43,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         if lost := gap_in(scope, found):  # Its steps alone would look as if the order had been ignored.
             why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
         violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
+        if scope.info.nodes_with_variables:
+            violation["changes"] = changes_by_step(scope, found.seed, found.steps)
         why_unknown = why_not_blamed(scope, found)
         if run_verdict.verdict is not Verdict.FAIL:
             why_unknown = (
@@ -70,7 +73,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         script=[_request_text(request) for request in scope.requests.values()],
         states=search.state_count,
         walks=search.walk_count,
-        compared=compared,
+        compared=[name for name in compared if name not in scope.pattern.invariants_by_name],
+        invariants=[name for name in compared if name in scope.pattern.invariants_by_name and not found],
         undecided={
             name: _why_undecided(search, name)
             for name in scope.plan.subject.check_names
@@ -139,6 +143,8 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield "Only one value of each random draw was tried, so a bug that needs another may be missed."
     if search.model.reads_clock:
         yield "A node's clock moved only when one of its timers fired."
+    if scope.pattern.invariants:
+        yield WHAT_INVARIANTS_MISS
     if scope.table.lost:
         yield f"These messages never arrived, because verify.lost names them: {', '.join(scope.table.lost)}."
     if not scope.has_named_bounds and "crash-all" not in scope.pattern.tolerates:

@@ -27,7 +27,7 @@ from typing import NamedTuple, TypeVar
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.search.verify.machine import check_sync_count
-from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState
+from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState, passing_variables
 from chaosctl.search.verify.observations import STEP_NS, Judge, Judgement, Observation, RunLog
 from chaosctl.search.verify.scope import Bounds
 
@@ -177,13 +177,17 @@ class Memo:
         for transition in self._endings(nothing_yet, taken, budget):
             if transition.after is not state or transition.observations:
                 yield transition._replace(cost=transition.cost + TIMER) if taken <= FIRST_TIMER else transition
-            elif transition.sent or 0 <= taken < len(self.model.scope.requests):
+            elif (
+                transition.sent
+                or 0 <= taken < len(self.model.scope.requests)
+                or (state.variables and passing_variables(state, transition.inputs))
+            ):
                 yield transition
 
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Apply an input. If that starts a sync, it may finish at once, be slow, or be cut off by a crash."""
         check_sync_count(so_far.after.node, so_far.inputs.count(SYNC))
-        after, messages, observations, _ = self.model.react(so_far.after, taken)
+        after, messages, observations, *_ = self.model.react(so_far.after, taken)
         reads = self.reads[Timing.NO_ORDER]
         done = so_far._replace(
             inputs=(*so_far.inputs, taken),
@@ -275,9 +279,8 @@ class ExhaustiveSearch:
 
     def _successors(self, state: State) -> Work[list[State]]:
         moves = []
-        for node, name in enumerate(self._nodes):
-            candidates = state.candidates[node]
-            key = candidates, state.sent & (self._model.inboxes[name] | self._model.outboxes[name]), state.budget
+        for node, candidates in enumerate(state.candidates):
+            key = self._situation(state, node)
             if key not in self._moves:
                 self._moves[key] = yield from self._find_moves(state, node)
             for move in self._moves[key]:
@@ -286,6 +289,11 @@ class ExhaustiveSearch:
                     return [self._after(state, node, move._replace(candidates=candidates))]  # Reduction 3.
                 moves.append((node, move))
         return [self._after(state, node, move) for node, move in moves]
+
+    def _situation(self, state: State, node: int) -> tuple[frozenset[Candidate], int, Cost]:
+        """Return all that decides what a node can do."""
+        model, name = self._model, self._nodes[node]
+        return state.candidates[node], state.sent & (model.inboxes[name] | model.outboxes[name]), state.budget
 
     def _after(self, state: State, node: int, move: Move) -> State:
         sent, observations = move.effect

@@ -1,6 +1,6 @@
 """Hosts one real `Node` that moves only when the search gives it an input: a message, a timer, a sync or a crash."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextvars import Context
 from math import inf
 from types import CoroutineType
@@ -30,6 +30,7 @@ class Machine:
 
     node_class = Node
     node: Node
+    after_step: Callable[[], None] | None = None
 
     def __init__(self, scope: Scope, name: str, settings: Settings) -> None:
         self.scope = scope
@@ -70,6 +71,7 @@ class Machine:
         self.incarnation += 1
         self.has_failed = False
         self.scheduler = Stepper(self.note_timer)
+        self.scheduler.after_step = self.after_step
         context = Context()
         context.run(current_node.set, self.name)  # The node's tasks inherit it, and the guard knows them by it.
         settings = msgspec.structs.replace(self._settings, incarnation=self.incarnation)

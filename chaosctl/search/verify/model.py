@@ -15,6 +15,8 @@ from itertools import count
 from random import Random
 from typing import Any, NamedTuple, cast
 
+from msgspec import Raw
+
 from chaosctl.node.calls import RoleCalls
 from chaosctl.node.event import Event, fields_of
 from chaosctl.node.messages import Message, Request
@@ -52,7 +54,7 @@ class ModelMessage(NamedTuple):
 class NodeState:
     """A state of one node, with the reactions to the inputs that were tried in it."""
 
-    __slots__ = ("inputs", "is_syncing", "lasting", "node", "order", "reactions", "timers", "wait_count")
+    __slots__ = ("inputs", "is_syncing", "lasting", "node", "order", "reactions", "timers", "variables", "wait_count")
 
     def __init__(self, machine: "ModelMachine", inputs: tuple[Input, ...]) -> None:
         self.node = machine.name
@@ -64,6 +66,7 @@ class NodeState:
         self.timers = tuple(function for function, _ in machine.timers())
         """The function that waits for each timer."""
         self.wait_count = len(machine.scheduler.timers)
+        self.variables = machine.variables
         self.reactions: dict[Input, Reaction] = {}
 
 
@@ -75,6 +78,17 @@ class Reaction(NamedTuple):
     observations: tuple[Observation, ...]
     only_ends_a_task: bool
     """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
+    variables: frozenset[bytes] = frozenset()
+    """Those that the node had after each step of a task."""
+
+
+def passing_variables(state: NodeState, inputs: tuple[Input, ...]) -> set[bytes]:
+    """Return the variables that a node has during these inputs, but neither before nor after them."""
+    before, passed = state.variables, set[bytes]()
+    for taken in inputs:
+        passed |= state.reactions[taken].variables
+        state = state.reactions[taken].after
+    return passed - {before, state.variables}
 
 
 class Model:
@@ -146,8 +160,11 @@ class Model:
         if key not in self._states:
             self._states[key] = NodeState(machine, (*state.inputs, taken))
         self._last_used = self._states[key], machine
-        only_ends_a_task = key == without_timer and not messages and not observations
-        return Reaction(self._states[key], tuple(map(self._number_of, messages)), tuple(observations), only_ends_a_task)
+        only_ends_a_task = (
+            key == without_timer and not messages and not observations and machine.shown <= {state.variables}
+        )
+        numbers = tuple(map(self._number_of, messages))
+        return Reaction(self._states[key], numbers, tuple(observations), only_ends_a_task, machine.shown)
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
@@ -271,10 +288,17 @@ class ModelMachine(Machine):
         self._random: _FixedRandom | None = None
         self._messages: list[ModelMessage] = []
         self._observations: list[Observation] = []
+        self.variables = b""
+        """As JSON, if the pattern has invariants. Empty while the node is starting."""
+        self.shown: frozenset[bytes] = frozenset()
+        """All `variables` during the last input."""
+        if model.scope.pattern.invariants:
+            self.after_step = self._note_variables
 
     def take(self, taken: Input) -> tuple[list[ModelMessage], list[Observation]]:
         """Apply an input. Return the node's messages to other nodes, and what checks could read."""
         self._messages, self._observations = [], []
+        self.shown = frozenset()
         if taken == RESTART:
             if self.incarnation >= 0:
                 self._observations.append(Observation("crash"))
@@ -331,9 +355,15 @@ class ModelMachine(Machine):
 
     def note_failure(self, why: str) -> None:
         self._observations.append(Observation("exception", why))
+        self.variables = b""
 
     def note_timer(self, timer: Timer) -> None:
         self._due_ns[timer] = self._now_ns + timer_length_ns(timer)
+
+    def _note_variables(self) -> None:
+        variables = self.node.variables()
+        self.variables = b"" if variables is None else encode({name: Raw(each) for name, each in variables.items()})
+        self.shown |= {self.variables} - {b""}
 
     def _with_audit_id(self, line: bytes) -> bytes:
         if self._message_ids is None or decode_header(decode_envelope(line).body).msg_id != 0:

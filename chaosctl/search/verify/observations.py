@@ -178,7 +178,8 @@ class Judge:
     """
 
     def __init__(self, scope: Scope) -> None:
-        self.checks = {name: load_check(name) for name in checks_of_prefix(scope.plan.subject.check_names, scope.info)}
+        names = checks_of_prefix(scope.plan.subject.check_names, scope.info)
+        self.checks = {name: load_check(name, pattern=scope.info.pattern) for name in names}
         self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
         """What the checks of each timing have read so far. Each includes the one before, whose caches it shares."""
         self.message_readers: set[str] = set()

@@ -211,6 +211,8 @@ class Violation(TypedDict):
     why: str
     steps: list[Step]
     run: str
+    changes: NotRequired[list[str]]
+    """What each step does to the variables of its node, if the roles show any."""
 
 
 class VerifyDocument(TypedDict):
@@ -237,6 +239,8 @@ class VerifyDocument(TypedDict):
     """The number of random runs. They use the whole script, and go beyond `finished` unless the file names bounds."""
     compared: list[str]
     """The checks that compared something within the finished bounds."""
+    invariants: list[str]
+    """The invariants that held within the finished bounds. That alone is no pass: they hold if nothing happens."""
     undecided: dict[str, str]
     """Why each other check could not decide."""
     held_fixed: list[str]

@@ -1,0 +1,114 @@
+"""Makes a check out of each function in `Pattern.invariants`.
+
+The check replays the recorded variables, and calls the function after each change. A node that is down keeps its last
+values, as a paused one does. Nothing is judged while a node has no values: before its first start has ended, and during
+a later start that sends something.
+"""
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.evidence import at_time, count_text, timed_evidence
+from chaosctl.analysis.history.events import EventName, event_rows
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.analysis.history.variables import Variables, change_in, change_words, follow, frozen, value_words
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.node.pattern import Invariant, Pattern
+from chaosctl.node.variables import MAX_VARIABLES_BYTES, VARIABLES_CHANGED
+from chaosctl.support.error_messages import place_of
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import as_sentence
+
+
+def holds(invariant: Invariant, nodes: Mapping[str, Variables]) -> bool:
+    """Return what an invariant says, or raise its exception. Raises BadInput if it returns no boolean.
+
+    A forgotten `all` would return a generator, which is always true, and a forgotten `return` would blame any protocol.
+    """
+    result: object = invariant(frozen(dict(nodes)))
+    if not isinstance(result, bool):
+        raise BadInput(
+            f"{place_of(invariant)}: {invariant.__name__} must return True or False, not {type(result).__name__}."
+        )
+    return result
+
+
+class InvariantCheck:
+    """An invariant of the pattern holds for the latest variables of the nodes, after each step that changes them."""
+
+    needs = ()
+    timing = Timing.NO_ORDER  # The model of `verify` has no such events. It calls `holds` itself.
+
+    def __init__(self, pattern: Pattern, name: str) -> None:
+        self._pattern = pattern
+        self._invariant = pattern.invariants_by_name[name]
+
+    def judge(self, recording: Recording) -> CheckResult:
+        info = recording.info
+        nodes: dict[str, Variables] = {}
+        without_values = set(info.nodes_with_variables)
+        last_rows: dict[tuple[str, object], EventRow] = {}  # By node and variable.
+        change_count = 0
+        for row in event_rows(recording, [EventName(VARIABLES_CHANGED)]):
+            if (change := change_in(row)) is None:
+                continue
+            if change.too_large:
+                return untested(
+                    f"It was checked only until the variables of {row.node} exceeded {MAX_VARIABLES_BYTES >> 10} KiB "
+                    f'{at_time(row.time)}. Lower workload.rate or duration, or show less of "{change.too_large}".'
+                )
+            if change.is_starting:
+                without_values.add(row.node)
+                continue
+            follow(nodes, row, change)
+            without_values.discard(row.node)
+            last_rows |= {(row.node, edit.path[0]): row for edit in change.edits}
+            if without_values:
+                continue
+            change_count += not change.is_first
+            in_order = {node: nodes[node] for node in info.nodes_with_variables}
+            if not holds(self._invariant, in_order):
+                why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
+                rule = " ".join((inspect.getdoc(self._invariant) or "").partition("\n\n")[0].split())
+                why += f' The rule is: "{as_sentence(rule)}"' if rule else ""
+                if self._pattern.broker(info.options):  # Its messages can overtake the variables of their sender.
+                    return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
+                return violated(why, *self._evidence(in_order, last_rows, row))
+
+        if not nodes:
+            return untested("The run has recorded no variables. If the roles show some now, run it again.")
+        if not change_count:
+            return untested("No variable changed while all nodes had started, so the invariant was not put to a test.")
+        return passed(f"It held after {count_text(change_count, 'step')} that changed variables.", steps=change_count)
+
+    def _evidence(
+        self, nodes: Mapping[str, Variables], last_rows: Mapping[tuple[str, object], EventRow], culprit: EventRow
+    ) -> list[Evidence]:
+        """Return the variables that the invariant reads of each node, and their last change. The newest comes first."""
+        read: dict[str, dict[str, Any]] = {node: {} for node in nodes}
+        self._invariant({node: _watched(variables, read[node]) for node, variables in nodes.items()})
+        evidence = []
+        for node, variables in nodes.items():
+            values = read[node] or (vars(variables) if node == culprit.node else {})
+            if values:
+                rows = [culprit] if node == culprit.node else [last_rows[node, name] for name in values]
+                row = max(rows, key=lambda row: row.time)
+                words = ", ".join(f"{name} = {value_words(value)}" for name, value in values.items())
+                evidence.append(timed_evidence(f"{node} has {words}", row.time, events=(row.id,)))
+        return sorted(evidence, key=lambda each: (culprit.id not in each.events, -(each.time_ns or 0)))
+
+
+def _watched(variables: Variables, read: dict[str, Any]) -> Variables:
+    """Return a copy of a node's variables that notes in `read` which of them are read."""
+    values = vars(variables)
+
+    class Watched(Variables):
+        def __getattribute__(self, name: str) -> Any:
+            if name in values:
+                read[name] = values[name]
+            return super().__getattribute__(name)
+
+    return Watched(values)

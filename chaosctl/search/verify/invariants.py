@@ -1,0 +1,177 @@
+"""Holds every state of the system against the pattern's invariants, without adding a state to the search.
+
+If each change of a variable were a visible move, the search would have to try all orders of those changes. But each
+state of the system is a state of the search, followed by silent transitions, which the search lists anyway. So the
+invariants get each choice of one silently reachable value per node whose debts fit the budget together.
+
+A transition may have several steps, such as those before and after a quick sync, and a run records the variables after
+each. No other node moves in between, so one node at a time may have such a *passing* value.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from itertools import product
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.checks.invariants import holds
+from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.analysis.history.variables import Variables, change_in, change_words
+from chaosctl.search.verify.exhaustive import (
+    Candidate,
+    Cost,
+    Effect,
+    ExhaustiveSearch,
+    Memo,
+    State,
+    Trace,
+    Transition,
+    Work,
+    _fits,
+    _Links,
+)
+from chaosctl.search.verify.live import LiveRun
+from chaosctl.search.verify.model import passing_variables
+from chaosctl.search.verify.scope import Bounds, Scope
+
+CHOICES_PER_TURN = 300
+
+WHAT_INVARIANTS_MISS = (
+    "Invariants saw no node that was down or starting. While a node was in the middle of a handler, the others moved "
+    "only if it waited for a message, a timer or a slow sync."
+)
+
+View = tuple[bytes, Cost]
+"""The variables of a node as JSON, and the debt with which it gets there."""
+
+Choice = tuple[View, ...]
+"""A view of each node that has variables."""
+
+
+class _Views(NamedTuple):
+    """All that a node can show before any other node moves."""
+
+    resting: frozenset[View]
+    passing: frozenset[View]
+
+
+class SearchWithInvariants(ExhaustiveSearch):
+    """Visits the same states. `passed` and `violated` also get the names of invariants."""
+
+    def __init__(self, memo: Memo, operations: int, bounds: Bounds) -> None:
+        super().__init__(memo, operations, bounds)
+        scope = memo.model.scope
+        self._invariants = scope.pattern.invariants_by_name
+        self._shown = [scope.nodes.index(node) for node in scope.info.nodes_with_variables]
+        self._views: dict[object, _Views] = {}
+        self._findings: dict[tuple[tuple[_Views, ...], Cost], dict[frozenset[str], Choice]] = {}
+        self._broken_by = cache(self._evaluate)
+        self._decode = cache(lambda variables: Variables(msgspec.json.decode(variables)))
+        self._passing_variables = cache(passing_variables)
+
+    def run(self, on_violation: Callable[[frozenset[str], Work[Trace]], Work[None]]) -> Work[bool]:
+        self._on_violation = on_violation
+        return super().run(on_violation)
+
+    def _successors(self, state: State) -> Work[list[State]]:
+        successors = yield from super()._successors(state)
+        situations = [self._situation(state, node) for node in self._shown]
+        # If a node was not explored, reduction 3 has applied, and the next state has all views of this one.
+        if all(situation in self._views for situation in situations):
+            key = tuple(self._views[situation] for situation in situations), state.budget
+            if key not in self._findings:
+                self._findings[key] = yield from self._find(*key)
+            for broken, choice in self._findings[key].items():
+                self.violated |= broken
+                violated = broken | (yield from self._violated_in(state))
+                yield from self._on_violation(violated, self._path_to_choice(state, choice))
+        return successors
+
+    def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
+        silent, ends_by_effect = yield from super()._explore_node(state, node)
+        if node in self._shown and (situation := self._situation(state, node)) not in self._views:
+            resting = frozenset(_resting_views(silent))
+            passing = yield from self._passing_views(state, node, silent)
+            self._views[situation] = _Views(resting, frozenset(passing) - resting)
+        return silent, ends_by_effect
+
+    def _passing_views(self, state: State, node: int, silent: _Links) -> Work[dict[View, tuple[Candidate, Transition]]]:
+        """Return the views within the transitions that a node can take next, each with one way to it."""
+        inbox = state.sent & self._model.inboxes[self._nodes[node]]
+        ways: dict[View, tuple[Candidate, Transition]] = {}
+        for candidate in silent:
+            before, _, debt = candidate
+            for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
+                values = self._passing_variables(before, transition.inputs)
+                if values and not transition.message & ~state.sent:
+                    end, _ = self._take(candidate, transition)
+                    if end is not None and _fits(end[2], state.budget):
+                        for variables in values:
+                            ways.setdefault((variables, end[2]), (candidate, transition))
+        return ways
+
+    def _find(self, views: tuple[_Views, ...], budget: Cost) -> Work[dict[frozenset[str], Choice]]:
+        """Return each set of invariants that these views can break together, with the first choice that does."""
+        findings: dict[frozenset[str], Choice] = {}
+        for number, choice in enumerate(_choices(views), 1):
+            values, debts = zip(*choice, strict=True)
+            if _fit_together(debts, budget) and (broken := self._broken_by(values)):
+                findings.setdefault(broken, choice)
+            if number % CHOICES_PER_TURN == 0:
+                yield
+        return findings
+
+    def _evaluate(self, values: tuple[bytes, ...]) -> frozenset[str]:
+        """Return the invariants that do not hold for these variables of the nodes."""
+        nodes = {self._nodes[node]: self._decode(each) for node, each in zip(self._shown, values, strict=True)}
+        self.passed.update(self._invariants)
+        return frozenset(name for name, invariant in self._invariants.items() if not holds(invariant, nodes))
+
+    def _path_to_choice(self, last: State, choice: Choice) -> Work[Trace]:
+        """Return the path to a state, then the silent transitions to these views, and last that with a passing one."""
+        candidates = list(last.candidates)
+        backwards: Trace = []
+        ending: Trace = []
+        for node, view in zip(self._shown, choice, strict=True):
+            silent, _ = yield from self._explore_node(last, node)
+            candidate = _resting_views(silent).get(view)
+            if candidate is None:
+                candidate, transition = (yield from self._passing_views(last, node, silent))[view]
+                ending.append((candidate[0], transition.inputs))
+            while link := silent[candidate]:
+                candidate, transition = link
+                backwards.append((candidate[0], transition.inputs))
+            candidates[node] = frozenset({candidate})
+        path = yield from self._path_to(last._replace(candidates=tuple(candidates)))
+        return path + backwards[::-1] + ending
+
+
+def changes_by_step(scope: Scope, seed: int, steps: Sequence[Step]) -> list[str]:
+    """Return for each step of a counterexample what it does to the variables of its node, in words."""
+    words: defaultdict[int, list[str]] = defaultdict(list)  # By time, because each step has an instant of its own.
+    for row in LiveRun(scope, seed).play(steps).events:
+        if change := change_in(row):
+            words[row.time] += filter(None, [change_words(change)])
+    return ["; then ".join(words[step.time_ns]) for step in steps]
+
+
+def _resting_views(silent: _Links) -> dict[View, Candidate]:
+    """Return the nearest candidate with each view. A node that is starting has none."""
+    return {(each[0].variables, each[2]): each for each in reversed(silent) if each[0].variables}
+
+
+def _choices(views: tuple[_Views, ...]) -> Iterator[Choice]:
+    resting = [sorted(each.resting) for each in views]
+    yield from product(*resting)
+    for node, each in enumerate(views):
+        yield from product(*resting[:node], sorted(each.passing), *resting[node + 1 :])
+
+
+def _fit_together(debts: tuple[Cost, ...], budget: Cost) -> bool:
+    for debt in debts:  # One at a time, because a sum could overflow into the next byte.
+        if not _fits(debt, budget):
+            return False
+        budget -= debt
+    return True
