@@ -21,7 +21,7 @@ from chaosctl.node.role import Role
 from chaosctl.node.wire import encode, tag_of
 from chaosctl.support.error_messages import place_of
 
-MAX_VARIABLES_BYTES = 64 * 1024
+MAX_VARIABLES_BYTES = 32 * 1024
 """The JSON of one node's variables. Beyond it, the node stops showing them.
 
 A role may change any item of a list in place, so each step must look at all of them, and an invariant usually does too.

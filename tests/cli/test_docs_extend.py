@@ -100,7 +100,17 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     result = simulate(repository / "turns.toml")
     assert result.verdict == "pass", result.why
     (repository / "turns.py").write_text(FILES["turns.py"].replace("majority(len(self.nodes))", "1"))
-    assert simulate(repository / "turns.toml").checks["quorum-backed"].result == "fail"
+    checks = simulate(repository / "turns.toml").checks
+    assert checks["quorum-backed"].result == checks["leader-is-followed"].result == "fail"
+    assert checks["leader-is-followed"].why in " ".join(PAGE.split())
+
+
+def test_clients_ask_only_the_serving_role_wherever_it_is_placed(repository):
+    changes = {"system.pattern": "relay.py", "faults": [], "duration": "200ms", "grace": "200ms"}
+    for roles, front in (({}, "n1"), ({"front": ["n3"]}, "n3")):
+        result = simulate(repository / "turns.toml", changes | {"system.roles": roles})
+        assert result.verdict == "pass", result.why
+        assert {row.node for row in result.history} == {front}
 
 
 @pytest.mark.thorough

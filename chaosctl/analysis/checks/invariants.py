@@ -73,7 +73,7 @@ class InvariantCheck:
             if not holds(self._invariant, in_order):
                 why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
                 rule = " ".join((inspect.getdoc(self._invariant) or "").partition("\n\n")[0].split())
-                why += f' The rule is: "{as_sentence(rule)}"' if rule else ""
+                why += f" The rule: {as_sentence(rule)}" if rule else ""
                 if self._pattern.broker(info.options):  # Its messages can overtake the variables of their sender.
                     return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
                 return violated(why, *self._evidence(in_order, last_rows, row))

@@ -253,7 +253,9 @@ class _Tracker:
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         is_repeat = row.id in self._event_ids  # A node sends its durable events again after a restart.
-        is_without_news = (change := change_in(row)) and (not change_words(change) or row.time <= 0)
+        is_without_news = (change := change_in(row)) and (
+            not change_words(change) or (change.is_first and row.time <= 0)
+        )
         if is_repeat or is_without_news or (row.role == RUNNER and row.event in ("synced", "cpu_used")):
             return None
         if row.id:

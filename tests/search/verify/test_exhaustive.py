@@ -121,7 +121,7 @@ def histories_of_search(bounds):
     return set(SEEN)
 
 
-def histories_of_brute_force(bounds):
+def histories_of_brute_force(bounds, history_of=history_of):
     """Play every sequence of steps within the bounds on new live nodes, and never compare two states."""
     scope = search_of(bounds).scope
     histories = {()}  # The search gives a check no events until it has asked for them.
