@@ -95,7 +95,7 @@ def _apply(holder: Any, edit: Edit) -> None:
     elif edit.is_deleted:
         plain.__delitem__(holder, key)
     else:
-        is_out_of_order = bool(way) and plain is dict and key not in holder and key < next(reversed(holder), key)
+        is_out_of_order = bool(way) and plain is dict and key not in holder and str(key) < next(reversed(holder), "")
         plain.__setitem__(holder, key, frozen(edit.value))
         if is_out_of_order:  # An invariant must see the same dict, however it came about.
             items = sorted(holder.items())
