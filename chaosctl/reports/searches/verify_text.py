@@ -16,7 +16,7 @@ from textwrap import fill
 
 from chaosctl.analysis.history.files.search_documents import Step, VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline
-from chaosctl.reports.sequence.counterexample import input_words, slow_sync_words, with_duplicates_marked
+from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
 
@@ -70,8 +70,8 @@ def step_rows(steps: Sequence[Step]) -> Iterator[tuple[str, str]]:
         text = f"{step.node} {input_words(step)}{' again' if is_duplicate else ''}"
         if fields := [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]:
             text += f": {printable(', '.join(fields))}"
-        if step.syncs is not None:
-            text += f"; then it {slow_sync_words(step.syncs)}"
+        if ending := ending_words(step):
+            text += f"; then it {ending}"
         yield str(number), escape_controls(text)
 
 

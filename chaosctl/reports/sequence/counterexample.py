@@ -49,12 +49,12 @@ class Counterexample:
     def steps(self) -> list[Step]:
         """Return all steps in order. Each input has an instant of its own, which its effects share."""
         inputs = [self._of_input(each, is_duplicate=again) for each, again in with_duplicates_marked(self._inputs)]
-        slow_syncs = [
-            Note(time_ns=each.time_ns, lifelines=(each.node,), text=slow_sync_words(each.syncs))
+        endings = [
+            Note(time_ns=each.time_ns, lifelines=(each.node,), text=words)
             for each in self._inputs
-            if each.syncs is not None
+            if (words := ending_words(each))
         ]
-        return sorted([*inputs, *self._effects(), *slow_syncs], key=lambda step: step.time_ns)
+        return sorted([*inputs, *self._effects(), *endings], key=lambda step: step.time_ns)
 
     def _of_input(self, taken: Input, *, is_duplicate: bool) -> Step:
         note = partial(Note, time_ns=taken.time_ns, lifelines=(taken.node,))
@@ -140,6 +140,11 @@ def input_words(taken: Input) -> str:
     return printable(words[taken.kind])
 
 
-def slow_sync_words(finished: int) -> str:
-    """Return what a node does whose disk is slow after this number of finished syncs."""
-    return "begins a slow sync" + (f" after {finished} quick {plural(finished, 'one')}" if finished else "")
+def ending_words(taken: Input) -> str:
+    """Return how a step ends if a crash cuts it off or its disk is slow, and otherwise ""."""
+    if taken.crash_at:
+        which = f" (pass {taken.crash_pass})" if taken.crash_pass > 1 else ""
+        return printable(f"gets only as far as {taken.crash_at}{which}")
+    if taken.syncs is None:
+        return ""
+    return "begins a slow sync" + (f" after {taken.syncs} quick {plural(taken.syncs, 'one')}" if taken.syncs else "")

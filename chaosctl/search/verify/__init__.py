@@ -3,6 +3,7 @@
     scope.py            the nodes, a small script for the clients, and the bounds
     machine.py          one node, which moves only when it gets an input
     model.py            each node as a state machine, whose states `fingerprint.py` tells apart
+    left_out_ids.py     notices when a role uses the ID of a message, which the model leaves out
     order.py            which message may arrive next, if links keep their order
     exhaustive.py       every run of those state machines within the bounds. Start here.
     walks.py            random runs, which go deeper and prove nothing. `coverage.py` guides them.

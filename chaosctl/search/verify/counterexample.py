@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,7 +20,7 @@ from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
 from chaosctl.search.verify.exhaustive import Trace
 from chaosctl.search.verify.live import LiveRun, delivery_of
-from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Model
+from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, Model
 from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import Scope
 
@@ -36,8 +37,8 @@ class JudgedRun(NamedTuple):
 
     @property
     def size(self) -> tuple[int, int]:
-        """The number of steps, and then that of the unfinished syncs."""
-        return len(self.steps), sum(step.syncs is not None for step in self.steps)
+        """The number of steps, and then that of those which end in a sync or at a point."""
+        return len(self.steps), sum(step.syncs is not None or bool(step.crash_at) for step in self.steps)
 
 
 def judged_run(scope: Scope, judge: Judge, seed: int, steps: Sequence[Step]) -> JudgedRun:
@@ -60,13 +61,16 @@ def steps_of(model: Model, path: Trace) -> list[Step]:
     steps: list[Step] = []
     for first_state, inputs in path:
         state = first_state
-        for position, taken in enumerate(inputs):
+        passed: list[str] = []  # The points of the last step.
+        for position, (taken, following) in enumerate(pairwise((*inputs, 0))):
+            if taken <= FIRST_POINT:
+                continue
             syncs = 0
             if taken >= 0:
                 arrivals[taken] += 1
                 step = deliveries[taken][: arrivals[taken]][-1]
             elif taken == RESTART:
-                step = Step(state.node, "crash")
+                step, passed = Step(state.node, "crash"), []
             elif taken == SYNC and position == 0:
                 step = Step(state.node, "sync")
             elif taken == SYNC:
@@ -75,8 +79,15 @@ def steps_of(model: Model, path: Trace) -> list[Step]:
             else:
                 *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
                 step = Step(state.node, "timer", function, nth=earlier.count(function))
+
+            state, messages, _, _, points = state.reactions[taken]
+            if following <= FIRST_POINT:
+                points = points[: FIRST_POINT - following + 1]
+            passed += [point.name for point in points]
+            if following <= FIRST_POINT:
+                messages = messages[: points[-1].message_count]
+                step = msgspec.structs.replace(step, crash_at=passed[-1], crash_pass=passed.count(passed[-1]))
             steps.append(msgspec.structs.replace(step, syncs=syncs))
-            state, messages, *_ = state.reactions[taken]
             note_sent(messages)
     return steps[len(model.scope.nodes) :]  # A live run begins with nodes that have started.
 
@@ -136,8 +147,8 @@ def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> 
 
 def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
     for number, step in enumerate(steps):
-        if step.syncs is not None:
-            yield [*steps[:number], msgspec.structs.replace(step, syncs=None), *steps[number + 1 :]]
+        if step.syncs is not None or step.crash_at:
+            yield [*steps[:number], msgspec.structs.replace(step, syncs=None, crash_at=""), *steps[number + 1 :]]
     if len(steps) <= MAX_STEPS_FOR_PAIRS:
         for second in range(len(steps)):
             for first in range(second):

@@ -138,7 +138,8 @@ def _held_fixed(search: Verification) -> Iterator[str]:
     if search.model.draws_numbers:
         yield "Only one value of each random draw was tried, so a bug that needs another may be missed."
     if search.model.reads_clock:
-        yield "A node's clock moved only when one of its timers fired."
+        yield "A node's clock moved only when one of its timers fired. Clocks that drift or jump were not tried."
+    yield "Stalls were not tried, so no other handler ran while one sent a message or began a transaction."
     if scope.table.lost:
         yield f"These messages never arrived, because verify.lost names them: {', '.join(scope.table.lost)}."
     if not scope.has_named_bounds and "crash-all" not in scope.pattern.tolerates:
@@ -155,6 +156,7 @@ def _held_fixed(search: Verification) -> Iterator[str]:
     if any(start.after.is_syncing for start in starts):
         yield "No sync during a node's first start was slow or cut off by a crash."
     yield "Handlers of one node that were ready at the same moment ran in only one order."
+    yield "A set of strings had only the order of this process, although PYTHONHASHSEED changes it."
     yield "If a client got several answers to one request, it took the first."
     yield "No disk lost what it had synced, and no operator stepped in."
     if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:

@@ -26,8 +26,9 @@ from typing import NamedTuple, TypeVar
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.search.verify.fingerprint import VALUE_BYTES
 from chaosctl.search.verify.machine import check_sync_count
-from chaosctl.search.verify.model import FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState
+from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, Input, Model, NodeState
 from chaosctl.search.verify.observations import STEP_NS, Judge, Judgement, Observation, RunLog
 from chaosctl.search.verify.scope import Bounds
 
@@ -111,12 +112,16 @@ _Links = dict[Candidate, tuple[Candidate, Transition] | None]
 
 
 class Memo:
-    """What searches with different bounds share. It is valid as long as the checks ask for no further kind of event."""
+    """What searches with different bounds share.
+
+    It is valid as long as the checks ask for no further kind of event, and no further node reads its clock.
+    """
 
     def __init__(self, model: Model, judge: Judge) -> None:
         self.model = model
         self.judge = judge
         self.reads = dict(judge.reads)
+        self.unstarted = dict(model.unstarted)
         self.judgements: dict[object, Judgement] = {}
         self._is_in_global_order = cache(self.reads[Timing.GLOBAL_ORDER].includes)
         self._is_in_node_order = cache(self.reads[Timing.NODE_ORDER].includes)
@@ -126,7 +131,7 @@ class Memo:
 
     @property
     def is_stale(self) -> bool:
-        return self.reads != self.judge.reads
+        return self.reads != self.judge.reads or self.unstarted != self.model.unstarted
 
     def extended(self, history: History, node: int, observations: tuple[Observation, ...]) -> History:
         """Return the history after a move of a node with these observations."""
@@ -161,7 +166,7 @@ class Memo:
         return self._transitions[key][1]
 
     def start_of(self, node: str) -> Transition:
-        return next(self._endings(Transition((), 0, self.model.unstarted[node], 0, (), 0), RESTART, budget=0))
+        return next(self._endings(Transition((), 0, self.unstarted[node], 0, (), 0), RESTART, budget=0))
 
     def _number_of(self, before: int, node: int, observation: Observation) -> int:
         """Return the number of the sequence that consists of the one `before`, and then this observation."""
@@ -181,19 +186,14 @@ class Memo:
                 yield transition
 
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
-        """Apply an input. If that starts a sync, it may finish at once, be slow, or be cut off by a crash."""
+        """Apply an input, which a crash may cut off. A sync that it starts may be quick, slow, or cut off too."""
         check_sync_count(so_far.after.node, so_far.inputs.count(SYNC))
-        after, messages, observations, _ = self.model.react(so_far.after, taken)
-        reads = self.reads[Timing.NO_ORDER]
-        done = so_far._replace(
-            inputs=(*so_far.inputs, taken),
-            after=after,
-            sent=so_far.sent | sum({1 << number for number in messages}),
-            observations=(
-                *so_far.observations,
-                *(each for each in observations if each.kind == "crash" or reads.includes(each)),
-            ),
-        )
+        reaction = self.model.react(so_far.after, taken)
+        after = reaction.after
+        done = self._with_output(so_far, (taken,), after, reaction.messages, reaction.observations)
+        if _fits(done.cost + CRASH, budget):
+            for cut_off in self._cut_off(so_far, taken, done):
+                yield from self._endings(cut_off._replace(cost=done.cost + CRASH), RESTART, budget)
         is_same_sync = so_far.after.is_syncing and taken not in (SYNC, RESTART)
         if not after.is_syncing or is_same_sync:
             yield done
@@ -203,6 +203,41 @@ class Memo:
             yield done._replace(cost=done.cost + SLOW_SYNC)
         if _fits(done.cost + CRASH, budget):
             yield from self._endings(done._replace(cost=done.cost + CRASH), RESTART, budget)
+
+    def _cut_off(self, so_far: Transition, taken: Input, done: Transition) -> Iterator[Transition]:
+        """Yield the parts of a reaction that a crash at one of its points leaves, unless a later crash covers them.
+
+        A message that was never sent is as good as a lost one. So only the last point before an observation matters.
+        The disk is as after the whole reaction, because only the end of a sync changes it, and that comes first.
+        """
+        reaction = self.model.react(so_far.after, taken)
+        later_count = len(done.observations)
+        for number, (_, message_count, observation_count) in reversed(list(enumerate(reaction.points))):
+            messages, observations = reaction.messages[:message_count], reaction.observations[:observation_count]
+            part = self._with_output(so_far, (taken, FIRST_POINT - number), reaction.after, messages, observations)
+            has_effect = taken == SYNC or messages or len(part.observations) > len(so_far.observations)
+            if has_effect and len(part.observations) < later_count:
+                later_count = len(part.observations)
+                yield part
+
+    def _with_output(
+        self,
+        so_far: Transition,
+        inputs: tuple[Input, ...],
+        after: NodeState,
+        messages: tuple[int, ...],
+        observations: tuple[Observation, ...],
+    ) -> Transition:
+        reads = self.reads[Timing.NO_ORDER]
+        return so_far._replace(
+            inputs=(*so_far.inputs, *inputs),
+            after=after,
+            sent=so_far.sent | sum({1 << number for number in messages}),
+            observations=(
+                *so_far.observations,
+                *(each for each in observations if each.kind == "crash" or reads.includes(each)),
+            ),
+        )
 
 
 class ExhaustiveSearch:
@@ -250,7 +285,7 @@ class ExhaustiveSearch:
                     self._add(level + sent.bit_count() + len(observations), after)
                 yield
             del self._queues[level], self._levels[level]
-        return True
+        return not self._memo.is_stale
 
     def _first_state(self) -> State:
         sent, history = self._requests, (0,) * (len(self._nodes) + 2)
@@ -263,8 +298,8 @@ class ExhaustiveSearch:
     def _add(self, level: int, state: State) -> None:
         """Queue a state unless a known one covers it, and drop the known ones that it covers."""
         key: tuple[object, ...] = state.sent, state.history
-        if not self._reduces:
-            key += tuple(node_state for ((node_state, _, _),) in state.candidates)
+        if not self._reduces:  # As for other model checkers, states that differ in the order of a set count as one.
+            key += tuple(node_state.key[:VALUE_BYTES] for ((node_state, _, _),) in state.candidates)
         uncovered = self._levels[level].setdefault(key, [])
         self.state_count += not uncovered
         for known in uncovered:
@@ -387,7 +422,7 @@ class ExhaustiveSearch:
                 backwards.append((candidate[0], transition.inputs))
                 chosen[state.mover] = candidate
                 link = silent[candidate]
-        starts = [(self._model.unstarted[start.after.node], start.inputs) for start in self._starts]
+        starts = [(self._memo.unstarted[start.after.node], start.inputs) for start in self._starts]
         return starts + backwards[::-1]
 
 

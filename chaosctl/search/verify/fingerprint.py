@@ -7,6 +7,7 @@ content we cannot see is an error. The other mistake is harmless: equal states w
 Variables of modules and classes belong to no node. `SharedVariables` notices when a pattern changes one.
 """
 
+import ctypes
 import datetime as dt
 import gc
 import logging
@@ -16,6 +17,7 @@ import sys
 import types
 from collections import deque
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
+from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from contextvars import Context, ContextVar
 from decimal import Decimal
@@ -35,7 +37,7 @@ from chaosctl.node.clock import NodeClock
 from chaosctl.node.dispatch import Dispatcher
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import Options, Pattern
+from chaosctl.node.pattern import Pattern
 from chaosctl.node.points import PointTracker
 from chaosctl.node.reporter import EventReporter
 from chaosctl.node.requests import DuplicateFilter
@@ -51,7 +53,7 @@ PLAIN = frozenset({type(None), str, int, bytes, bool, float})
 
 WITHOUT_OWN_STATE = (
     *(Machine, Stepper, Node, Incarnation, Dispatcher, RoleCalls, DirectBroker),  # `ModelMachine` lists their state.
-    *(NodeClock, Options),  # They never change.
+    NodeClock,  # It never changes.
     *(PointTracker, EventReporter, logging.Logger),  # They serve only the logs.
 )
 
@@ -69,6 +71,9 @@ LOG_VARIABLES = frozenset(value for value in vars(causes).values() if isinstance
 
 IMMUTABLE_TYPE_FLAG = 1 << 8
 """Set in `__flags__` of the classes that are written in C, whose instances may have fields that Python cannot list."""
+
+VALUE_BYTES = 16
+"""A fingerprint begins with so many bytes that ignore the order of sets, and ends with as many for that order."""
 
 
 class InvisibleState(CannotVerify):
@@ -102,12 +107,18 @@ def fingerprint(roots: Iterable[object], shared_ids: Container[int] = ()) -> byt
 
     An object with one of the `shared_ids` differs from an equal one, as with `IDLE, BUSY = object(), object()`.
     """
-    words, _ = _describe(roots, shared_ids)
-    return blake2b(marshal.dumps(words, 2), digest_size=16).digest()  # Later versions depend on reference counts.
+    words, visited = _describe(roots, shared_ids)
+    layouts = [_layout_of(each) for each in visited if isinstance(each, set | frozenset)]
+    return _hash(words) + _hash(layouts)
+
+
+def _hash(words: object) -> bytes:
+    # Later versions of marshal depend on reference counts.
+    return blake2b(marshal.dumps(words, 2), digest_size=VALUE_BYTES).digest()
 
 
 def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list[object], list[object]]:
-    """Return plain values that stand for all that these objects refer to, and the mutable objects among that."""
+    """Return plain values that stand for all that these objects refer to, and the mutable objects and sets in it."""
     words: list[object] = []
     add = words.append
     numbers: dict[int, int] = {}
@@ -128,6 +139,8 @@ def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list
                 visited.append(value)
                 if id(value) in shared_ids:
                     tag = (id(value),)
+            elif kind is frozenset:
+                visited.append(value)
             add(tag)
             if parts_of is not None:
                 try:
@@ -271,6 +284,31 @@ def _iterator_parts(iterator: Iterator[object]) -> list[object]:
     except TypeError as error:
         raise InvisibleState(iterator) from error
     return [position, *gc.get_referents(iterator)]
+
+
+class _SetObject(ctypes.Structure):
+    """CPython's `PySetObject`. Each slot of its `table` has two words: the address of an element, and its hash."""
+
+    _fields_ = (
+        ("header", ctypes.c_char * object.__basicsize__),
+        *((name, ctypes.c_ssize_t) for name in ("fill", "used", "mask")),
+        ("table", ctypes.POINTER(ctypes.c_ssize_t)),
+        *((name, ctypes.c_ssize_t) for name in ("hash", "finger")),
+    )
+
+
+def _layout_of(members: AbstractSet[object]) -> list[int]:
+    """Return where a set keeps its elements, which decides their order now and after each later change.
+
+    `{0, 8}` yields first whichever came first, because both want the same slot. Even after one of them is removed, the
+    slot of the other shows what has happened. Python has no way to ask for that, so we read the set's memory.
+    """
+    inside = _SetObject.from_address(id(members))
+    if inside.used != len(members) or inside.mask & (inside.mask + 1):
+        raise InvisibleState(members)
+    ranks = {id(member): rank for rank, member in enumerate(sorted(members, key=repr), 2)}
+    addresses = inside.table[0 : 2 * (inside.mask + 1) : 2] if inside.fill else []
+    return [inside.finger, *(ranks.get(address, bool(address)) for address in addresses)]  # True: one was removed.
 
 
 def _cached_function_parts(function: Any) -> list[object]:

@@ -6,7 +6,7 @@ mistake of the model cannot blame a correct protocol.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Self
 
@@ -16,6 +16,7 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
+from chaosctl.node.host import ArmedPoint
 from chaosctl.node.stepper import Timer
 from chaosctl.runner.cluster.router import Envelope, decode_envelope, decode_header, sent_row
 from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
@@ -73,6 +74,7 @@ class LiveRun:
         with self:
             for step in steps:
                 self.take(step)
+            self._restart_after_cut()
         return self.log.finish()
 
     def take(self, step: Step) -> None:
@@ -82,26 +84,43 @@ class LiveRun:
         A timer first fires the timers of its node that are surely due before it.
         """
         machine = self.machines[step.node]
+        if step.kind != "crash" or not self.steps or self.steps[-1].node != step.node:
+            self._restart_after_cut()
         if step.kind == "timer":
             timers = machine.timers_in(step.name)
             for timer in machine.timers_up_to(timers[: step.nth + 1][-1]) if timers else ():
                 if own_step := machine.step_of(timer):
-                    self._take(
-                        machine, msgspec.structs.replace(own_step, syncs=step.syncs if timer in timers else None)
-                    )
+                    is_wanted = timer in timers
+                    self._take(machine, msgspec.structs.replace(step, nth=own_step.nth) if is_wanted else own_step)
         else:
             self._take(machine, step)
+
+    def _restart_after_cut(self) -> None:
+        """Restart a node that has crashed at a point, also if the step for that has been left out."""
+        if self.steps and self.steps[-1].crash_at:
+            node = self.steps[-1].node
+            self._take(self.machines[node], Step(node, "crash"))
 
     def _take(self, machine: "_LiveMachine", step: Step) -> None:
         self.output = []
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
+        is_armed = bool(step.crash_at) and (step.kind == "crash" or not machine.has_failed)
+        if is_armed and step.kind != "crash":
+            machine.node.incarnation.points.arm(_crash_point(step, machine.node.passes))
         taken = self._apply(machine, step)
         if taken is not None:
             if not is_in_slow_sync:
                 self._finish_syncs(machine, step.syncs)
             has_left_a_sync = machine.is_syncing and not is_in_slow_sync
+            crash_at, crash_pass = (step.crash_at, step.crash_pass) if is_armed and machine.is_cut_off else ("", 0)
             syncs = step.syncs if has_left_a_sync else None
-            self.steps.append(msgspec.structs.replace(taken, syncs=syncs, time_ns=self.log.now_ns))
+            self.steps.append(
+                msgspec.structs.replace(
+                    taken, syncs=syncs, crash_at=crash_at, crash_pass=crash_pass, time_ns=self.log.now_ns
+                )
+            )
+        if is_armed:
+            machine.node.incarnation.points.disarm()
 
     def may_arrive(self, message: SentMessage) -> bool:
         """Return whether the order of its link lets a message arrive now."""
@@ -141,7 +160,7 @@ class LiveRun:
             machine.finish_sync()
         else:
             self.log.add(step.node, Observation("crash"))
-            machine.restart()
+            machine.restart(*[_crash_point(step, {})] * bool(step.crash_at))
         return step
 
     def _deliver(self, machine: Machine, step: Step) -> Step | None:
@@ -190,6 +209,10 @@ class LiveRun:
 
     def _record_arrival(self, message_id: int) -> None:
         self.log.recorder.message(MessageRow(time=self.log.now_ns, id=message_id, status="delivered"))
+
+
+def _crash_point(step: Step, earlier_passes: Mapping[str, int]) -> ArmedPoint:
+    return ArmedPoint(step.crash_at, earlier_passes.get(step.crash_at, 0) + step.crash_pass, "crash")
 
 
 def delivery_of(envelope: Envelope, copies: Counter[Step]) -> Step:

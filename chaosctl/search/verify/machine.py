@@ -2,16 +2,18 @@
 
 from collections.abc import Mapping
 from contextvars import Context
+from copy import deepcopy
 from math import inf
 from types import CoroutineType
 
 import msgspec
 
-from chaosctl.node.host import Settings
+from chaosctl.node.host import ArmedPoint, Settings
 from chaosctl.node.node import Node
 from chaosctl.node.stepper import ForeignAwait, ParkingLot, Stepper, Timer
 from chaosctl.runner.cluster.members import INIT_CLIENT
 from chaosctl.runner.runtimes.guard import NotInSimulationError, current_node
+from chaosctl.search.verify.left_out_ids import IdUsed
 from chaosctl.search.verify.order import LinkOrder
 from chaosctl.search.verify.scope import CannotVerify, Scope
 from chaosctl.support.error_messages import blame, summarize
@@ -29,6 +31,7 @@ class Machine:
     """Implements `Host` and `Disk`. A subclass has the clock, and takes the node's output."""
 
     node_class = Node
+    scheduler_class = Stepper
     node: Node
 
     def __init__(self, scope: Scope, name: str, settings: Settings) -> None:
@@ -41,6 +44,9 @@ class Machine:
         self.order = LinkOrder(scope)
         self.incarnation = -1
         self.has_failed = False
+        """Whether an exception, or a crash at a point, has ended the node."""
+        self.is_cut_off = False
+        """Whether it was such a crash."""
         self._settings = settings
         self._output: list[bytes] = []
 
@@ -62,17 +68,20 @@ class Machine:
 
     # The inputs. Each returns when all tasks wait, and raises RunError for a call that no simulation allows.
 
-    def restart(self) -> None:
+    def restart(self, *armed: ArmedPoint) -> None:
         """Start the node. If it runs, crash it first, so that it loses all that it has not synced."""
         self.close()
         if self.incarnation >= 0:
             self.order.note_crash()
         self.incarnation += 1
-        self.has_failed = False
-        self.scheduler = Stepper(self.note_timer)
+        self.has_failed = self.is_cut_off = False
+        self.scheduler = self.scheduler_class(self.note_timer)
         context = Context()
         context.run(current_node.set, self.name)  # The node's tasks inherit it, and the guard knows them by it.
-        settings = msgspec.structs.replace(self._settings, incarnation=self.incarnation)
+        options = deepcopy(self._settings.options)  # A role may change a list in them.
+        settings = msgspec.structs.replace(
+            self._settings, incarnation=self.incarnation, options=options, armed=list(armed)
+        )
         self.node = context.run(self.node_class, self, self.scope.pattern, settings)
 
         init = {"type": "init", "node_id": self.name, "node_ids": self.scope.nodes}
@@ -115,6 +124,8 @@ class Machine:
     # What the node calls.
 
     def transmit(self, line: bytes) -> None:
+        if self.has_failed:  # A killed process runs no `finally` blocks.
+            return
         self._output.append(line)
         if len(self._output) > MAX_LINES_IN_A_ROW:
             raise CannotVerify(f"{self.name} sent {MAX_LINES_IN_A_ROW:,} messages and events without waiting.")
@@ -122,14 +133,16 @@ class Machine:
     def is_drained(self) -> bool:
         return True
 
-    async def crash(self, why: str) -> None:
-        raise AssertionError(f"no point is armed, and no sync fails: {why}")
+    async def crash(self, why: str) -> None:  # noqa: ARG002 - no sync fails, so it is an armed point.
+        self.has_failed = self.is_cut_off = True
+        self.scheduler.close()
+        await ParkingLot().park()
 
     def recall_points(self) -> Mapping[str, int]:
         return {}
 
     def record_point(self, name: str, count: int) -> None:
-        """Do nothing, because no point is armed."""
+        """Do nothing, because a point is armed for only one step."""
 
     def load(self, lost: int) -> dict[str, bytes]:  # noqa: ARG002 - this disk loses nothing that is synced.
         return dict(sorted(self.durable.items()))
@@ -147,7 +160,7 @@ class Machine:
                 own_line = self.route(line)
             except msgspec.DecodeError as error:
                 raise CannotVerify(f"{self.name} sent a malformed message or event: {error}.") from error
-            if own_line is not None and not failure:
+            if own_line is not None and not (failure or self.has_failed):
                 self.node.receive(own_line)
                 failure = self._run_tasks()
         self._output.clear()
@@ -164,6 +177,8 @@ class Machine:
             raise RunError(f"{self.name}: {error}") from error
         except ForeignAwait as error:
             raise RunError(f"{self.name}: {blame(error)}") from error
+        except IdUsed as error:
+            raise CannotVerify(str(error)) from error
         except (CannotVerify, MemoryError):
             raise
         except (Exception, SystemExit) as error:  # The run that leads to it is a counterexample.

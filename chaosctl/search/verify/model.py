@@ -4,26 +4,31 @@ A waiting coroutine cannot be copied, so the search cannot save a node and retur
 the inputs that lead to it. To try a new input there, we start that one node again and repeat them. The result is
 kept, so the code runs once for each state and input, however many runs of the whole system pass through them.
 
-Some things would make every state a new one, although no protocol depends on them. `ModelCalls` leaves those out, and
-the `audit` tests whether that, or the fingerprint, has hidden anything.
+Some things would make every state a new one, although few protocols depend on them: the IDs of messages, and the time.
+The model leaves those out, and notices when a role uses them. The `audit` tests whether anything else is hidden.
 """
 
 import re
 from collections.abc import Iterator
+from contextvars import Context
 from functools import partial
 from itertools import count
 from random import Random
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, Self, cast
 
 from chaosctl.node.calls import RoleCalls
 from chaosctl.node.event import Event, fields_of
-from chaosctl.node.messages import Message, Request
+from chaosctl.node.host import ArmedPoint
+from chaosctl.node.messages import RUNNER, Message, Request
 from chaosctl.node.node import Node
+from chaosctl.node.points import EVERY_PASS, EVERY_POINT, Point
+from chaosctl.node.scheduler import TaskFunction
 from chaosctl.node.seeds import random_stream
-from chaosctl.node.stepper import Timer
+from chaosctl.node.stepper import Stepper, Timer
 from chaosctl.node.wire import encode, tag_of
-from chaosctl.runner.cluster.router import decode_envelope, decode_header
+from chaosctl.runner.cluster.router import decode_envelope, decode_header, decode_object
 from chaosctl.search.verify.fingerprint import SharedVariables, fingerprint
+from chaosctl.search.verify.left_out_ids import mark_left_out_ids
 from chaosctl.search.verify.machine import Machine, timer_length_ns
 from chaosctl.search.verify.observations import Observation, observation_in
 from chaosctl.search.verify.order import Position
@@ -35,9 +40,14 @@ Input = int
 RESTART, SYNC, FIRST_TIMER = -1, -2, -3
 """The node's second timer is FIRST_TIMER - 1, and so on."""
 
+FIRST_POINT = -1_000_000
+"""In a list of inputs: the node gets only to the first point of the input before this, where it crashes. Its second
+point is FIRST_POINT - 1, and so on."""
+
 AUDIT_STEPS = 40
 """The length of one walk of the audit."""
 
+_POINT_REPORT = b'"type":"point_reached"}'
 _FIRST_AUDIT_ID = 77_000_000_000_000
 _AUDIT_ID = re.compile(rb"77000000000\d\d\d")
 
@@ -52,12 +62,28 @@ class ModelMessage(NamedTuple):
 class NodeState:
     """A state of one node, with the reactions to the inputs that were tried in it."""
 
-    __slots__ = ("inputs", "is_syncing", "lasting", "node", "order", "reactions", "timers", "wait_count")
+    __slots__ = (
+        "has_clock",
+        "inputs",
+        "is_syncing",
+        "key",
+        "lasting",
+        "node",
+        "order",
+        "origin",
+        "reactions",
+        "timers",
+        "wait_count",
+    )
 
-    def __init__(self, machine: "ModelMachine", inputs: tuple[Input, ...]) -> None:
+    def __init__(self, machine: "ModelMachine", key: bytes, origin: Self | None, inputs: tuple[Input, ...]) -> None:
         self.node = machine.name
+        self.key = key
+        """Its fingerprint."""
+        self.origin: NodeState = origin or self
         self.inputs = inputs
-        """One way to get here."""
+        """One way to get here from the `origin`, a node that has not started."""
+        self.has_clock = machine.has_clock
         self.lasting = machine.lasting_fingerprint()
         self.order = machine.order.copy()
         self.is_syncing = machine.is_syncing
@@ -65,6 +91,14 @@ class NodeState:
         """The function that waits for each timer."""
         self.wait_count = len(machine.scheduler.timers)
         self.reactions: dict[Input, Reaction] = {}
+
+
+class PassedPoint(NamedTuple):
+    """A point in the middle of a reaction, with the numbers of messages and observations that came before it."""
+
+    name: str
+    message_count: int
+    observation_count: int
 
 
 class Reaction(NamedTuple):
@@ -75,6 +109,7 @@ class Reaction(NamedTuple):
     observations: tuple[Observation, ...]
     only_ends_a_task: bool
     """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
+    points: tuple[PassedPoint, ...]
 
 
 class Model:
@@ -89,15 +124,19 @@ class Model:
         self.outboxes = dict.fromkeys([*scope.nodes, *scope.requests], 0)
         self.arrives_once = 0
         """The messages that the network never duplicates."""
-        self.reads_clock = False
         self.draws_numbers = False
-        self.unstarted = {node: NodeState(ModelMachine(self, node), ()) for node in scope.nodes}
+        self.unstarted = {node: self._unstarted(node, has_clock=False) for node in scope.nodes}
+        """Where each node begins. It begins anew, with a clock that runs, once one of its roles has read the time."""
         self._numbers: dict[ModelMessage, int] = {}
         self._states: dict[bytes, NodeState] = {}
         self._restarts: dict[bytes, Reaction] = {}
         self._last_used: tuple[NodeState, ModelMachine] | None = None
         for request in scope.requests.values():
             self._number_of(ModelMessage(request.line))
+
+    @property
+    def reads_clock(self) -> bool:
+        return any(state.has_clock for state in self.unstarted.values())
 
     def react(self, state: NodeState, taken: Input) -> Reaction:
         """Return what a node does with an input, and run its code if that is not known yet. Raises CannotVerify."""
@@ -117,8 +156,8 @@ class Model:
         It reaches each state in another way than the node from which we have learned it, so anything that it
         remembers beyond its fingerprint can show. Its messages also get different IDs again.
         """
-        machine = ModelMachine(self, node, message_ids=count(_FIRST_AUDIT_ID))
         state = self.unstarted[node]
+        machine = ModelMachine(self, node, has_clock=state.has_clock, message_ids=count(_FIRST_AUDIT_ID))
         try:
             for _ in range(AUDIT_STEPS):
                 if not state.reactions:
@@ -138,23 +177,29 @@ class Model:
             self._last_used[1].close()
         self._last_used = None
 
+    def _unstarted(self, node: str, *, has_clock: bool) -> NodeState:
+        return NodeState(ModelMachine(self, node, has_clock=has_clock), b"", None, ())
+
     def _try(self, state: NodeState, taken: Input) -> Reaction:
         machine = self._machine_in(state)
         without_timer = machine.fingerprint(without=taken) if taken <= FIRST_TIMER else None
         messages, observations = machine.take(taken)
+        if machine.has_read_clock and not self.unstarted[state.node].has_clock:
+            self.unstarted[state.node] = self._unstarted(state.node, has_clock=True)
         key = machine.fingerprint()
         if key not in self._states:
-            self._states[key] = NodeState(machine, (*state.inputs, taken))
+            self._states[key] = NodeState(machine, key, state.origin, (*state.inputs, taken))
         self._last_used = self._states[key], machine
         only_ends_a_task = key == without_timer and not messages and not observations
-        return Reaction(self._states[key], tuple(map(self._number_of, messages)), tuple(observations), only_ends_a_task)
+        numbers = tuple(map(self._number_of, messages))
+        return Reaction(self._states[key], numbers, tuple(observations), only_ends_a_task, tuple(machine.points))
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
         if self._last_used is not None and self._last_used[0] is wanted:
             return self._last_used[1]
         self.close()
-        state, machine = self.unstarted[wanted.node], ModelMachine(self, wanted.node)
+        state, machine = wanted.origin, ModelMachine(self, wanted.node, has_clock=wanted.has_clock)
         self._last_used = state, machine
         for taken in wanted.inputs:
             machine.take(taken)
@@ -176,7 +221,7 @@ class Model:
             place = "to the end of a sync" if taken == SYNC else "to its start"
         return CannotVerify(
             f"{state.node} reacted {place} in two ways, although its state looked the same. So it depends on something "
-            "that the search cannot see, such as a variable of a library, the order of a set, or the msg_id of a send."
+            "that the search cannot see, such as a variable of a library, or the msg_id of a stored message."
         )
 
     def _number_of(self, message: ModelMessage) -> int:
@@ -202,14 +247,17 @@ class ModelCalls(RoleCalls):
         return self._machine.random()
 
     def now(self) -> float:
-        self._machine.reads_clock = self._machine.model.reads_clock = True
+        self._machine.has_read_clock = True
         return super().now()
 
     async def send(self, dest: str, body: Message) -> None:
-        encoder = self._node.encoder
+        node = self._node
+        point = Point.of_message(self._role, "send", type(body))
+        await node.points.reach(point.pre)
         # A node filters the duplicates of a `Request` by its ID, unless it is forwarded under that of its client.
         needs_id = isinstance(body, Request) and not (body.client or body.src)
-        self._node.transmit(encoder.encode_request(dest, body, encoder.next_id() if needs_id else 0))
+        node.transmit(node.encoder.encode_request(dest, body, node.encoder.next_id() if needs_id else 0))
+        await node.points.reach(point.post)
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
         node = self._node
@@ -253,20 +301,34 @@ class ModelNode(Node):
         ]
 
 
+class _ModelStepper(Stepper):
+    """Marks the IDs that the model has left out, in each message that goes to a handler."""
+
+    def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
+        for message in arguments:
+            if isinstance(message, Message):
+                mark_left_out_ids(message)
+        super().spawn(context, function, *arguments)
+
+
 class ModelMachine(Machine):
     """Hosts a `ModelNode`, which has a clock of its own.
 
-    That clock stands still until a role reads it, so a loop that only sleeps and retries returns to the same state.
-    From then on, each timer that fires sets it to the time at which that timer was due.
+    With `has_clock`, each timer that fires sets it to the time at which that timer was due. Otherwise it stands still,
+    so that a loop which only sleeps and retries returns to the same state.
     """
 
     node_class = ModelNode
+    scheduler_class = _ModelStepper
     node: ModelNode
 
-    def __init__(self, model: Model, name: str, message_ids: Iterator[int] | None = None) -> None:
+    def __init__(self, model: Model, name: str, *, has_clock: bool, message_ids: Iterator[int] | None = None) -> None:
         super().__init__(model.scope, name, model.scope.settings)
         self.model = model
-        self.reads_clock = False
+        self.has_clock = has_clock
+        self.has_read_clock = False
+        self.points: list[PassedPoint] = []
+        """Those of the last input. They are listed only if the bounds allow a crash."""
         self._message_ids = message_ids
         self._now_ns = 0
         self._due_ns: dict[Timer, int] = {}
@@ -276,16 +338,16 @@ class ModelMachine(Machine):
 
     def take(self, taken: Input) -> tuple[list[ModelMessage], list[Observation]]:
         """Apply an input. Return the node's messages to other nodes, and what checks could read."""
-        self._messages, self._observations = [], []
+        self._messages, self._observations, self.points = [], [], []
         if taken == RESTART:
             if self.incarnation >= 0:
                 self._observations.append(Observation("crash"))
-            self.restart()
+            self.restart(*[ArmedPoint(EVERY_POINT, EVERY_PASS, "report")] * bool(self.scope.limits.crashes))
         elif taken == SYNC:
             self.finish_sync()
         elif taken <= FIRST_TIMER:
             _, timer = self.timers()[FIRST_TIMER - taken]
-            if self.reads_clock:
+            if self.has_clock:
                 self._now_ns = max(self._now_ns, self._due_ns[timer])
             self.fire(timer)
         else:
@@ -307,7 +369,7 @@ class ModelMachine(Machine):
     def lasting_fingerprint(self) -> bytes:
         """Return the fingerprint of what survives a crash."""
         draws = self._random.draws if self._random else 0
-        lasting = [self.name, self.incarnation, self._now_ns, self.reads_clock, draws, encode(self.durable)]
+        lasting = [self.name, self.incarnation, self._now_ns, self.has_clock, draws, encode(self.durable)]
         return fingerprint([*lasting, self.order.state()] if self.scope.has_ordered_links else lasting)
 
     def random(self) -> Random:
@@ -327,6 +389,9 @@ class ModelMachine(Machine):
         if envelope.dest in self.scope.nodes:
             if decode_header(envelope.body).type not in self.scope.table.lost:
                 self._messages.append(ModelMessage(line, self.order.next_position(self.name, envelope.dest)))
+        elif _POINT_REPORT in line and envelope.dest == RUNNER:
+            name = decode_object(envelope.body)["point"]
+            self.points.append(PassedPoint(name, len(self._messages), len(self._observations)))
         elif observation := observation_in(envelope, self.scope):
             self._observations.append(observation)
         return None

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.events import node_events
 from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.search.verify.live import LiveRun
-from tests.search.verify.conftest import search_of, verify, write_toy
+from tests.search.verify.conftest import search_of, verify, work, write_toy
 
 pytestmark = pytest.mark.usefixtures("without_walks")
 
@@ -101,6 +101,28 @@ async def on_ping(self, ping: Ping):
     self.emit("saw", what=str(ping.number))
 """
 
+# A node relies on the mail if it finds the mark on its disk, or gets a ping.
+MAILER = """
+async def start(self):
+    await super().start()
+    if self.store.get("marked", bool, False):
+        self.emit("relied")
+
+async def on_ping(self, ping: Ping):
+    self.emit("relied")
+
+"""
+MAILED_CHECK = """
+from chaosctl import passed, violated
+
+class Mailed:
+    needs = ()
+
+    def judge(self, recording):
+        names = [row.event for row in recording.events if row.event in ("mailed", "relied")]
+        return violated("No mail was sent.") if names[:1] == ["relied"] else passed("Mailed.", mails=len(names))
+"""
+
 ORDERED = "ordered_links=True"
 RELIABLE = f'{ORDERED}, tolerates=("delay", "pause")'
 
@@ -161,7 +183,16 @@ def histories_of_brute_force(bounds):
             delivered = {each for each in delivered if each.node != step.node}
         for syncs in count():
             if not (cost <= left and visit([*steps, replace(step, syncs=syncs)], left - cost, delivered)):
-                return
+                break
+        if cost + Counter(crashes=1) <= left:
+            for cut_off in cuts_of(step, steps):
+                take(Step(step.node, "crash"), [*steps, cut_off], left - cost, delivered)
+
+    def cuts_of(step, steps):
+        """Return the step with a crash at each point that it passes."""
+        before, after = (Counter(play(each)[0].machines[step.node].node.passes) for each in (steps, [*steps, step]))
+        passes = after if step.kind == "crash" else after - before
+        return [replace(step, crash_at=point, crash_pass=nth + 1) for point in passes for nth in range(passes[point])]
 
     visit([], Counter(tomllib.loads(bounds.replace(", ", "\n"))), set())
     return histories
@@ -208,6 +239,26 @@ def test_reductions_lose_no_history_of_a_generated_protocol(bounds, seed):
     write_toy(GENERATED, f"import hashlib\nSEED = {seed}", check="records.py")
 
     assert histories_of_search(bounds) == histories_of_search(f"{bounds}, reductions = false")
+
+
+@pytest.mark.parametrize(
+    ("body", "point"),
+    [
+        ("self.store.put('marked', True)\nawait self.store.sync()\nself.emit('mailed')", "toy.sync:post"),
+        ("await self.send('n1', Ping())\nself.emit('mailed')", "toy.send.ping:post"),
+    ],
+)
+def test_a_crash_can_come_after_a_sync_or_a_send_and_before_the_next_statement(body, point):
+    Path("mailed.py").write_text(MAILED_CHECK)
+    write_toy(MAILER + work(f"await self.sleep(1)\n{body}"), check="mailed.py")
+
+    without_crash, with_crash = verify("timers = 1, slow_syncs = 1"), verify("timers = 1, crashes = 1")
+
+    assert (without_crash["verdict"], with_crash["verdict"]) == ("pass", "fail")
+    assert [(step.kind, step.crash_at) for step in with_crash["counterexample"]["steps"][:2]] == [
+        ("timer", point),
+        ("crash", ""),
+    ]
 
 
 @pytest.mark.parametrize(

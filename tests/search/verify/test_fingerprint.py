@@ -131,3 +131,77 @@ def test_cache_of_a_pure_function_is_no_state():
     write_toy(work("self.double = double\nfor number in range(3): await self.sleep(self.double(number))"), definitions)
 
     assert verify("timers = 3")["verdict"] == "pass"
+
+
+# n1 sends 0, 8 and then 1. n2 handles the first two with `take`, in either order, and the last one with `look`.
+IN_EITHER_ORDER = """
+async def start(self):
+    await super().start()
+    self.items, self.last_id = set(), -1
+    if self.node_id == "n1":
+        for number in (0, 8, 1):
+            await self.send("n2", Ping(number=number))
+
+async def on_ping(self, ping: Ping):
+    if ping.number != 1:
+        {take}
+    elif {look}:
+        self.violate()
+"""
+REMOVES_THE_ZERO = "self.items.add(ping.number); self.last_id += 1; self.items -= {0} if self.last_id else set()"
+
+
+@pytest.mark.parametrize("order", ["[0, 8]", "[8, 0]"])
+@pytest.mark.parametrize(
+    ("take", "listed"),
+    [
+        ("self.items.add(ping.number)", "list(self.items)"),
+        ("self.items = frozenset([*self.items, ping.number])", "list(self.items)"),
+        (REMOVES_THE_ZERO, "self.last_id == 1 and (self.items.add(0) or list(self.items))"),
+    ],
+    ids=["set", "frozenset", "after-a-removal"],
+)
+def test_each_order_of_a_set_is_a_state(take, listed, order):
+    """0 and 8 want the same slot of a small set, so whichever comes first gets it."""
+    write_toy(IN_EITHER_ORDER.format(take=take, look=f"({listed}) == {order}"))
+
+    assert verify("timers = 0")["verdict"] == "fail"
+
+
+@pytest.mark.parametrize(
+    "take",
+    [
+        "self.last_id = max(self.last_id, ping.msg_id)",
+        "self.items.add(ping.msg_id)",
+        "with contextlib.suppress(Exception): self.items.add(f'{ping.msg_id}')",
+    ],
+)
+def test_use_of_a_msg_id_is_named_with_its_line(take):
+    write_toy(IN_EITHER_ORDER.format(take=take, look="False"))
+
+    result = verify("timers = 0")
+
+    assert result["verdict"] == "unknown"
+    assert re.match(r"Toy.on_ping \(line \d+\) uses the msg_id", result["why"])
+
+
+def test_a_role_may_store_and_answer_a_message_without_using_its_id():
+    take = "self.store.put('last', ping); ping.in_reply_to is None and await self.reply(ping, Ping(number=1))"
+    write_toy(IN_EITHER_ORDER.format(take=take, look="False"))
+
+    assert verify("timers = 0")["verdict"] == "pass"
+
+
+@pytest.mark.parametrize(("seconds", "verdict"), [(1.5, "fail"), (2.5, "pass")])
+def test_the_first_reading_of_a_clock_includes_the_sleeps_before_it(seconds, verdict):
+    write_toy(work(f"await self.sleep(1)\nawait self.sleep(1)\nif {seconds} < self.now() < 100: self.violate()"))
+
+    assert verify("timers = 2")["verdict"] == verdict
+
+
+def test_a_list_in_the_options_is_a_state_of_its_node():
+    definitions = "from chaosctl import Options\nclass Own(Options, frozen=True):\n    ticks: list[int] = []"
+    body = loop("", "len(self.options.ticks) < 3", "self.options.ticks.append(1)")
+    write_toy(work(f"{body}\nself.violate()"), definitions, declared="options=Own")
+
+    assert (verify("timers = 2")["verdict"], verify("timers = 3")["verdict"]) == ("pass", "fail")

@@ -181,6 +181,10 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     """Which of several equal messages or timers it is, from 0."""
     syncs: int | None = None
     """If a sync is still going on after this step, how many have finished before it."""
+    crash_at: str = ""
+    """The point at which a crash cuts this step off, if one does. The next step restarts the node."""
+    crash_pass: int = 0
+    """At which pass of that point within this step, from 1."""
     time_ns: int = 0
     """The time that its effects have in the logs of the run. A replay ignores it."""
 
