@@ -16,7 +16,7 @@ from textwrap import fill
 
 from chaosctl.analysis.history.files.search_documents import VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline
-from chaosctl.reports.sequence.counterexample import input_words, slow_sync_words, with_duplicates_marked
+from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
 
@@ -71,8 +71,8 @@ def step_rows(violation: Violation) -> Iterator[tuple[str, str]]:
         text = f"{step.node} {input_words(step)}{' again' if is_duplicate else ''}"
         if fields := [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]:
             text += f": {printable(', '.join(fields))}"
-        if step.syncs is not None:
-            text += f"; then it {slow_sync_words(step.syncs)}"
+        if ending := ending_words(step):
+            text += f"; then it {ending}"
         yield str(number), escape_controls(text)
         if changes.get(number):
             yield "", printable(f"so {changes[number]}")
