@@ -98,15 +98,19 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
     """Yield a line for each row. `details` has the time and the text of the facts that are details."""
     topics: set[str] = set()
     counts: Counter[object] = Counter()  # Of the arrows so far with the same ends and label.
+    lost_label = ""  # Of the row before, if that was a lost message.
     for row in diagram.rows(limit=len(diagram.steps)):
         step = row.step
+        lost_before, lost_label = lost_label, step.label if isinstance(step, Arrow) and step.is_lost_to_all else ""
         need = Need.STEP if step.topic in topics else Need.FIRST_STEP
         topics.add(step.topic)
         if isinstance(step, Arrow):
             key = frozenset(step.senders), frozenset(step.receivers), step.label
             counts[key] += 1
             text = _arrow_text(step, is_repeat=counts[key] > 1)
-            yield Line(row, text, need if counts[key] <= MAX_EQUAL_ARROWS else Need.DETAIL)
+            # The jitter of a backoff spreads the lost retries of several nodes over many rows, which all say the same.
+            is_detail = counts[key] > MAX_EQUAL_ARROWS or step.label == lost_label == lost_before
+            yield Line(row, text, Need.DETAIL if is_detail else need)
         elif step.topic:
             subject = f"each of {_names(step.lifelines)}" if len(step.lifelines) > 1 else _names(step.lifelines)
             yield Line(row, f"{subject} {step.text}", need)

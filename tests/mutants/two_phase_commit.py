@@ -152,7 +152,7 @@ TWO_PHASE_COMMIT = (
         name="heur-abort",
         edits=(
             Edit(
-                "ResourceManager.resolve",
+                "ResourceManager.inquire",
                 old="self.emit(Asked(gid=gid))",
                 new="""
                 await self.carry_out(gid, Outcome.ABORT)
@@ -167,7 +167,7 @@ TWO_PHASE_COMMIT = (
     Mutant(
         pattern="two-phase-commit",
         name="wait-is-no",
-        edits=(Edit("ResourceManager.resolve", old="if decision.outcome == Outcome.WAIT:", new="if False:"),),
+        edits=(Edit("ResourceManager.inquire", old="if decision.outcome == Outcome.WAIT:", new="if False:"),),
         check="ack-truth",
         schedule="two-phase-commit/slow-decision",
     ),

@@ -53,8 +53,8 @@ SLOW_LEADER = """
 name = "slow-leader"
 duration = "6s"
 seed = 1
-workload = { rate = 10, timeout = "5s" }
-faults = [{ kind = "delay", target = "leader", amount = "300ms", at = "3s", duration = "2s" }]
+workload = { rate = 10, timeout = "1s", pinned = true }
+faults = [{ kind = "delay", target = "leader", amount = "600ms", at = "3s", duration = "2s" }]
 system = { pattern = "raft", options = { election_timeout_min = "1s", election_timeout_max = "2s" } }
 """
 
@@ -98,18 +98,18 @@ def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
 @pytest.mark.parametrize("pattern", ["raft-election", "bully", "ring"])
 def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, pattern):
     """These use one text with and without a timer, so the test above cannot tell."""
-    fault = 'faults=[{ kind = "pause", target = "leader", at = "1s", duration = "1s" }]'
-    overrides = [f"system.pattern={pattern}", fault, "workload.kind=leadership", "duration=2s"]
+    fault = 'faults=[{ kind = "pause", target = "leader", at = "1s", duration = "2s" }]'
+    overrides = [f"system.pattern={pattern}", fault, "workload.kind=leadership", "duration=3s"]
     recording = simulate(TROUBLED, overrides=overrides).finished.recording
     assert "request_timeout" in {reason.option for reason in unserved_reasons(recording, "all")}
 
 
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
-    [reason] = document.as_json(run)["unserved"]["all"]
-    count = reason["operations"]
-    assert count == run.metrics.find("operations", type="info").value
-    sentence = f"{count} of {count} gave up after `request_timeout`, 400 ms, a default."
+    # The clients of the leader itself time out first, because its answers to them are slow too.
+    at_followers, at_leader = (reason["operations"] for reason in document.as_json(run)["unserved"]["all"])
+    assert at_followers + at_leader == run.metrics.find("operations", type="info").value
+    sentence = f"{at_followers} of {at_followers + at_leader} gave up after `request_timeout`, 900 ms, a default."
     reports = [printed(full.render, run), markdown.render(run).replace("\\", ""), page.render(run)]
     assert all(sentence in report for report in [printed(screen.render, run), *reports])
     assert all("not applied in time" in report for report in reports)

@@ -43,8 +43,8 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
 
     set_options = [f"--set={override}" for override in short_timeouts]
     output = CliRunner().invoke(app, ["validate", str(file), *set_options]).stdout
-    derived, advice = output.splitlines()[1:3]
-    assert 'a round trip of 200 ms: system.options.request_timeout = "2s"' in derived
+    advice = output.splitlines()[1]
+    assert "request_timeout" not in output, "it follows the timeout of clients"
 
     run = simulate(text, overrides=short_timeouts)
     assert run.verdict == "unknown"

@@ -122,6 +122,12 @@ class Rollback(Message):
     gid: str
 
 
+class Recover(Message):
+    """The manager has restarted, so a participant in doubt should ask now. In XA, the manager calls `xa_recover`."""
+
+    caption = "recover"
+
+
 class Inquire(Message):
     """A participant in doubt asks for the decision."""
 
@@ -253,6 +259,9 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             transaction = Transaction(key.removeprefix("commit/"), participants, state=State.COMMITTED)
             self.transactions[transaction.gid] = transaction
             self.spawn(self.tell_commit, transaction)
+        if self.starts > 1:  # Otherwise the participants would keep their locks until their backoff is over.
+            for participant in self.placement["resource-manager"]:
+                await self.send(participant, Recover())
 
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts."""
@@ -489,19 +498,28 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
 
         Ask also after an operator has decided, to find out whether that was right.
         """
-        manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
         await self.sleep(self.options.retry)
         backoff = Backoff(self)
         while gid in self.database.prepared() or self.store.get(f"heuristic/{gid}", str) is not None:
-            self.emit(Asked(gid=gid))
-            try:
-                decision = await backoff.rpc(manager, Inquire(gid=gid), Decision)
-            except RpcError:
-                continue  # The rpc has waited already.
-            if decision.outcome == Outcome.WAIT:
-                await backoff.sleep()
-            else:
-                await self.carry_out(gid, decision.outcome)
+            await self.inquire(gid, backoff)
+
+    async def on_recover(self, recover: Recover) -> None:  # noqa: ARG002 (it has no fields)
+        """Ask about every transaction in doubt at once. If that fails, `resolve` still asks again."""
+        for gid in self.database.prepared():
+            self.spawn(self.inquire, gid, Backoff(self))
+
+    async def inquire(self, gid: str, backoff: Backoff) -> None:
+        """Ask once, and carry out the decision. Without one, return when it is time for the next try."""
+        manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
+        self.emit(Asked(gid=gid))
+        try:
+            decision = await backoff.rpc(manager, Inquire(gid=gid), Decision)
+        except RpcError:
+            return
+        if decision.outcome == Outcome.WAIT:
+            await backoff.sleep()
+        else:
+            await self.carry_out(gid, decision.outcome)
 
     async def on_commit(self, commit: Commit) -> None:
         """Phase 2: commit, and confirm it when it is on disk."""

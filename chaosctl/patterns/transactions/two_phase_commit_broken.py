@@ -2,7 +2,13 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.transactions.events import Outcome
-from chaosctl.patterns.transactions.two_phase_commit import Commit, ResourceManager, Transaction, TransactionManager
+from chaosctl.patterns.transactions.two_phase_commit import (
+    Commit,
+    Recover,
+    ResourceManager,
+    Transaction,
+    TransactionManager,
+)
 
 
 class LogsAfterSending(TransactionManager):
@@ -42,6 +48,9 @@ class NeverAsks(ResourceManager):
     """Waits for the decision and never asks for it. If the manager crashes, rows stay locked."""
 
     violates = "nothing-in-doubt"
+
+    async def on_recover(self, recover: Recover) -> None:
+        """Ask nothing."""
 
     async def resolve(self, gid: str) -> None:
         """Do nothing."""

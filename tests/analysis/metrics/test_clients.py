@@ -62,7 +62,7 @@ def test_half_downtime_gives_half_availability(simulate, grace_s):
 def test_faults_do_not_change_the_request_schedule(simulate):
     def request_schedule(faults):
         calls = workload_calls(simulate(experiment_text(faults, nodes=3)).finished.recording)
-        return [(call.due_ns, call.invoked.node) for call in calls if call.due_ns < DURATION_NS]
+        return [(call.due_ns, call.home) for call in calls if call.due_ns < DURATION_NS]
 
     assert request_schedule(PAUSE) == request_schedule("")
     assert len(request_schedule("")) == 400

@@ -74,7 +74,7 @@ PROVOCATIONS = {
     "short timeouts of nodes": (RAFT, "network.latency=30ms", *SHORT_ELECTION_TIMEOUTS),
     "fault during start-up": (RAFT, "duration=300ms", "workload.rate=100", with_faults(CRASH | {"at": "30ms"})),
     "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", "expect.thresholds=[]"),
-    "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=300ms", "seed=1", *LOSSY),
+    "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=100ms", "seed=1", *LOSSY),
     "check that does not fit": (STORE, 'expect.checks=["soft-state-bounded"]'),
     "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),
     "rare loss": (STORE, with_faults(LOSS | {"probability": 1e-9})),

@@ -18,7 +18,7 @@ CASES = [
     ("leader-workers", 'checkpoint = "1s"', "", 'standby = "cold"'),
     ("leader-workers", 'start_cost = "1s"', 'standby = "none"', 'standby = "cold"'),
     ("multi-paxos", "drift = 0.2", "", 'lease = "60ms"'),
-    ("paxos", 'request_timeout = "1s"', "", 'proposers = "distinguished"'),
+    ("paxos", 'proposer_timeout = "1s"', "", 'proposers = "distinguished"'),
     ("split-brain", 'tie_breaker = "n1"', 'rule = "none"', ""),
     ("eventual", 'stamps = "wall"', 'conflict = "siblings"', ""),
     ("eventual", 'handoff_interval = "1s"', "handoff = false", ""),
