@@ -109,7 +109,7 @@ violations: $(VENV)/.developer  ## Check that every broken variant and mutant fa
 	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
 
 .PHONY: counterexamples
-counterexamples: $(VENV)/.developer  ## Run every broken variant and mutant through `verify`, and list those that it finds: 20 CPU minutes.
+counterexamples: $(VENV)/.developer  ## Run every broken variant and mutant through the exhaustive search of `verify`, and list those that it finds: 20 CPU minutes.
 	$(BIN)/python -m tests.mutants.counterexamples
 
 .PHONY: mutation

@@ -1,6 +1,6 @@
 """How long does `chaosctl verify` take to finish the bounds of the shipped files, and how much memory does it need?
 
-Each search is the whole command in a process of its own, with its smaller bounds, its random walks and its audit.
+Each search is the whole command in a process of its own, with its smaller bounds, its random runs and its audit.
 """
 
 import json

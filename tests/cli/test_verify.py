@@ -162,7 +162,7 @@ def test_log_shows_progress_and_sigterm_prints_what_is_known():
         process.send_signal(signal.SIGTERM)
         stdout, _ = process.communicate(timeout=HANG_TIMEOUT_S)
 
-    assert re.match(r"[\d,]+ states, [\d,]+ random runs; finished: operations 1", progress)
+    assert re.match(r"[\d,]+ states, [\d,]+ seeds; finished: operations 1", progress)
     assert process.returncode == ExitCode.INTERRUPTED
     assert stdout.count("Interrupted.") == 1
     assert "slow syncs" in stdout

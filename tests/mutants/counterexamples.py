@@ -1,4 +1,4 @@
-"""`make counterexamples`: runs every broken variant and mutant through `verify`, and writes which of them it finds.
+"""`make counterexamples`: writes which broken variants and mutants the exhaustive search of `verify` finds.
 
 Each search is blind: it gets the pattern's general experiment from tests/soak, and nothing that is aimed at the bug.
 The correct pattern gets the same search for longer, and must not be blamed.
@@ -24,11 +24,11 @@ TABLE = Path(__file__).with_suffix(".md")
 MAX_BYTES = 2 << 30
 CORRECT_TIME_FACTOR = 3
 
-HEAD = """# Which planted bugs `verify` finds
+HEAD = """# Which planted bugs the exhaustive search finds
 
 `make counterexamples` writes this page. It gave each broken variant and mutant {seconds:g} CPU seconds,
-with default options and no script or faults of its own, and found **{found} of {total}**. Of the others,
-{out_of_reach} were planted for a threshold, or for a check that needs true times or a run that has come to rest.
+with default options, no script or faults of its own and no seeds of the swarm, and found **{found} of {total}**.
+Of the others, {out_of_reach} were planted for a threshold, or for a check that needs true times or a finished run.
 The rest may need more time, another option or workload, a lost disk, an operator or a long log.
 `make violations` finds all of them with aimed experiments.
 

@@ -61,7 +61,7 @@ class Check(Protocol):
     """A property of a run. `chaosctl list` prints the docstring of each check.
 
     A check may also have a `rank` (see `Rank`), which decides how early reports show its failure, and a `timing`
-    (see `Timing`).
+    (see `Timing`). With `compares_final_reads = True`, the model checker reports that it could decide only in part.
     """
 
     needs: ClassVar[tuple[Need, ...]]

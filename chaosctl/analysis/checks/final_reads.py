@@ -10,7 +10,7 @@ A history that another tool recorded may neither list its nodes nor mark final r
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, overdue
+from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, untested
 
 WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
 
@@ -36,6 +36,13 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
         until_ns=last_missing_ns,
         **finding.counts,
     )
+
+
+def result_of_prefix(reads: list[Call]) -> CheckResult:
+    """Return the result for a run of the model checker whose reads were all possible. It never has final reads."""
+    if not reads:
+        return untested("No read was answered.")
+    return passed("Every read was possible. The run has no final reads, which would show a loss.", reads=len(reads))
 
 
 def marks_final_reads(recording: Recording) -> bool:

@@ -11,7 +11,7 @@ entry that says so. A folder that has neither runs nor searches is not ours, and
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -43,8 +43,7 @@ from chaosctl.experiment.library import experiments_folder
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
-from chaosctl.reports.html.search_page import RunLink, write_run_page
-from chaosctl.reports.html.sweep_page import sweep_page
+from chaosctl.reports.html.sweep_page import failed_runs, sweep_page
 from chaosctl.reports.html.verify_page import verify_page
 from chaosctl.reports.search_result import read_search_result, search_result_file
 from chaosctl.reports.searches import (
@@ -212,20 +211,13 @@ def _search_result_entry(folder: Path) -> Entry:
 
 def _sweep_entry(file: Path) -> Entry:
     document = _read(file, SweepDocument)
-    html = _search_page(file, lambda: sweep_page(document, _failed_runs(document, file.parent)))
+    html = _search_page(file, lambda: sweep_page(document, failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"sweep; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
     entry = Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
     baseline_file = safe_join(file.parent, BASELINE_FILE)
     return _with_baseline(entry, _read(baseline_file, BaselineComparison) if baseline_file.exists() else None)
-
-
-def _failed_runs(document: SweepDocument, sweep_folder: Path) -> Mapping[str, RunLink]:
-    """Write the pages of the failed runs that are still there. They are beside the sweep, wherever it was moved."""
-    runs = {run.name: run for run in runs_of(sweep_folder.parent)}
-    kept = {group["violates"]: runs.get(Path(group["run"]).name) for group in document["groups"]}
-    return {checks: write_run_page(run, sweep_folder) for checks, run in kept.items() if run}
 
 
 def _explore_entry(file: Path) -> Entry:

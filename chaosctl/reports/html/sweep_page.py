@@ -8,7 +8,9 @@ It is rendered from the sweep's JSON document. From the top, it has:
 """
 
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
+from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
@@ -16,6 +18,7 @@ from chaosctl.reports.html.search_page import (
     RunLink,
     Table,
     render_search_page,
+    write_run_page,
 )
 from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.symbols import UNICODE
@@ -35,14 +38,21 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         tested=sweep_text.tested_line(document),
     )
     if document["groups"]:
-        examples = _failures_table(document, runs)
+        examples = failures_table(document, runs)
     else:
         examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
-    tables = [examples, _undecided_table(document), *_metric_tables(document)]
+    tables = [examples, undecided_table(document), *_metric_tables(document)]
     return render_search_page("sweep", header, [*tables])
 
 
-def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
+def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, RunLink]:
+    """Write the pages of the failed runs that are still there. They are beside the search, wherever it was moved."""
+    runs = {run.name: run for run in runs_of(search_folder.parent)}
+    kept = {group["violates"]: runs.get(Path(group["run"]).name) for group in document["groups"]}
+    return {checks: write_run_page(run, search_folder) for checks, run in kept.items() if run}
+
+
+def failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
     rows = []
     commands = []
     for group in document["groups"]:
@@ -54,9 +64,10 @@ def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Tab
     return Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), rows, commands=commands)
 
 
-def _undecided_table(document: SweepDocument) -> Table:
+def undecided_table(document: SweepDocument) -> Table:
     groups = document["broken"] + document["unknown"]
     rows = [(f"{group['count']:,}", sweep_text.seed_list(group), printable(group["why"])) for group in groups]
+    rows += [("1", printable(seed), printable(why)) for seed, why in document["died"].items()]
     return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
 
 

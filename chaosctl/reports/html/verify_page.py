@@ -7,17 +7,19 @@ from pathlib import Path
 from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.search_documents import VerifyDocument
 from chaosctl.reports.html.search_page import Header, Table, render_search_page, write_run_page
+from chaosctl.reports.html.sweep_page import failed_runs, failures_table, undecided_table
 from chaosctl.reports.searches import verify_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.text import printable
 
 
 def verify_page(document: VerifyDocument, folder: Path) -> str:
-    """Return the page of the search in `folder`, and write that of its counterexample if the run is still beside it."""
+    """Return the page of the search in `folder`, and write those of its failed runs that are still beside it."""
+    swarm = document["swarm"]
     header = Header(
         headline=verify_text.headline(document, UNICODE),
         exit_code=document["exit_code"],
-        lines=list(verify_text.summary(document)),
+        lines=[*verify_text.summary(document), *([verify_text.swarm_line(swarm)] if swarm else [])],
         tested=verify_text.tested_line(document),
     )
     return render_search_page("verify", header, [*_tables(document, folder)])
@@ -32,7 +34,11 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
         yield Table("Steps", (), list(verify_text.step_rows(violation["steps"])))
         commands = verify_text.next_commands(violation)
         yield Table("Next", (), list(commands.items()))
-    elif document["finished"]:
-        bounds = list(verify_text.bounds_rows(document))
-        yield Table("Finished bounds", verify_text.BOUNDS_HEADINGS, bounds, kind="numbers")
+    elif verify_text.shows_bounds(document):
+        headings, *bounds = verify_text.bounds_table(document)
+        yield Table("Finished bounds", headings, bounds, kind="numbers")
         yield Table("What they cover", (), list(verify_text.coverage_rows(document)))
+    if swarm := document["swarm"]:
+        yield failures_table(swarm, failed_runs(swarm, folder))
+        yield Table("Next, for the seed", (), list(verify_text.seed_commands(swarm).items()))
+        yield undecided_table(swarm)

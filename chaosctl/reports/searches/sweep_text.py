@@ -55,10 +55,7 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
                 fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False)
                 for line in coverage(document)
             ),
-            *_failure_lines(document, width),
-            *_reason_lines("seeds that could not be run", document["broken"], width),
-            *_worker_crashes(document["died"], width),
-            *_reason_lines("unknown", document["unknown"], width),
+            *seed_lines(document, width),
             *_metrics_table(document, width),
         ]
     )
@@ -137,8 +134,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
 
     if not document["seeds"]:
         return
-    faults = ", ".join(f"{printable(kind)} {count:,}" for kind, count in document["faults"].items())
-    yield f"Faults that had an effect: {faults or 'none'}"
+    yield faults_line(document)
     if "crash-all" in document["not_tolerated"] and "crash" not in document["faults"]:
         yield "No crash was tested. With fewer than 3 nodes, a pattern must tolerate crash-all to get any."
     if document["leader_changes"]:
@@ -150,6 +146,19 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         yield "Reordering was not tried, because the links keep their order (network.ordered)."
     if untried := document["not_tolerated"]:
         yield printable(f"Not added, because Pattern.tolerates does not name them: {', '.join(untried)}")
+
+
+def faults_line(document: SweepDocument) -> str:
+    faults = ", ".join(f"{printable(kind)} {count:,}" for kind, count in document["faults"].items())
+    return f"Faults that had an effect: {faults or 'none'}"
+
+
+def seed_lines(document: SweepDocument, width: int) -> Iterator[str]:
+    """Yield the seeds that did not pass, in groups. Each group begins with an empty line."""
+    yield from _failure_lines(document, width)
+    yield from _reason_lines("seeds that could not be run", document["broken"], width)
+    yield from _worker_crashes(document["died"], width)
+    yield from _reason_lines("unknown", document["unknown"], width)
 
 
 def seed_list(group: SeedGroup) -> str:

@@ -2,20 +2,21 @@
 
     ✓ PASS  commit  (as expected)
       No violation within these bounds.
-      Tested: two-phase-commit, 5,120 states, 80 random runs, 2.1 s
+      Tested: two-phase-commit, 5,120 states, 2.1 s
 
       operations  timers  crashes  duplicates  slow syncs  states
       1                2        1           0           0   3,870
 
 A pass says nothing about larger runs, so its report also lists what the search did not vary or could not decide.
+The seeds of the swarm that did not pass follow, as `sweep` lists them.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from textwrap import fill
 
-from chaosctl.analysis.history.files.search_documents import Step, VerifyDocument, Violation
-from chaosctl.reports.searches import Headline, search_headline
+from chaosctl.analysis.history.files.search_documents import Step, SweepDocument, VerifyDocument, Violation
+from chaosctl.reports.searches import Headline, search_headline, sweep_text
 from chaosctl.reports.sequence.counterexample import input_words, slow_sync_words, with_duplicates_marked
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
@@ -31,10 +32,13 @@ def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
     if violation := document["counterexample"]:
         lines.append("")
         lines += [_wrapped(f"{number:>4}  ", text, width) for number, text in step_rows(violation["steps"])]
-        lines += ["", *(f"  {purpose}: {command}" for purpose, command in next_commands(violation).items())]
-    elif document["finished"]:
-        lines += ["", *(f"  {row}" for row in align_table([BOUNDS_HEADINGS, *bounds_rows(document)])), ""]
+        lines += _command_lines(next_commands(violation))
+    elif shows_bounds(document):
+        lines += ["", *(f"  {row}" for row in align_table(bounds_table(document))), ""]
         lines += [_wrapped(f"  {label}".ljust(LABEL_COLUMNS), text, width) for label, text in coverage_rows(document)]
+    if swarm := document["swarm"]:
+        lines += ["", _wrapped("", swarm_line(swarm), width), *sweep_text.seed_lines(swarm, width)]
+        lines += _command_lines(seed_commands(swarm))
     return "\n".join(lines)
 
 
@@ -59,7 +63,7 @@ def summary(document: VerifyDocument) -> Iterator[str]:
 
 def tested_line(document: VerifyDocument) -> str:
     """Return the system under test, and the work of the whole search."""
-    counts = {"state": document["states"], "random run": document["walks"]}
+    counts = {"state": document["states"]} | ({"seed": document["swarm"]["seeds"]} if document["swarm"] else {})
     work = ", ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
     return f"Tested: {printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
 
@@ -81,11 +85,37 @@ def next_commands(violation: Violation) -> dict[str, str]:
     return {"Draw it": f"chaosctl report {run}", "Repeat it": f"chaosctl replay {run}"}
 
 
-def bounds_rows(document: VerifyDocument) -> Iterator[list[str]]:
-    """Yield the cells below BOUNDS_HEADINGS."""
+def swarm_line(swarm: SweepDocument) -> str:
+    """Return what the seeds have done beside the exhaustive search."""
+    if not swarm["seeds"]:
+        return "No seed of the swarm has finished."
+    counts = f"{swarm['failed']:,} of {swarm['seeds']:,} {plural(swarm['seeds'], 'seed')} of the swarm failed."
+    caveat = "" if swarm["failed"] else " Random runs add nothing to the bounds."
+    return f"{counts}{caveat} {sweep_text.faults_line(swarm)}"
+
+
+def seed_commands(swarm: SweepDocument) -> dict[str, str]:
+    """Return the commands for the run of the first group of failed seeds, if there is one, by their purpose."""
+    if not swarm["groups"]:
+        return {}
+    run = shell_argument(swarm["groups"][0]["run"])
+    return {"Repeat the seed": f"chaosctl replay {run}", "Shrink the seed": f"chaosctl shrink {run}"}
+
+
+def shows_bounds(document: VerifyDocument) -> bool:
+    """Return whether there are finished bounds. Beside a failed seed, they would only distract."""
+    return bool(document["finished"]) and document["verdict"] != "fail"
+
+
+def bounds_table(document: VerifyDocument) -> list[list[str]]:
+    """Return the headings, and a row for each of the finished bounds."""
+    table = [[*BOUNDS_HEADINGS, *(["change of leader"] if "has_leader_change" in document["finished"][0] else [])]]
     for row in document["finished"]:
         bounds = row["operations"], row["timers"], row["crashes"], row["duplicates"], row["slow_syncs"]
-        yield [*map(str, bounds), f"{row['states']:,}"]
+        table.append([*map(str, bounds), f"{row['states']:,}"])
+        if "has_leader_change" in row:
+            table[-1].append("yes" if row["has_leader_change"] else "no")
+    return table
 
 
 def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
@@ -102,6 +132,10 @@ def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
     }
     for label, texts in texts_by_label.items():
         yield from (("" if number else label, escape_controls(text)) for number, text in enumerate(texts))
+
+
+def _command_lines(commands: dict[str, str]) -> list[str]:
+    return ["", *(f"  {purpose}: {command}" for purpose, command in commands.items())] if commands else []
 
 
 def _wrapped(prefix: str, text: str, width: int) -> str:

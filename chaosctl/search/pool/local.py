@@ -81,9 +81,11 @@ class Pool(Generic[JobT, ResultT]):
     ) -> None:
         assert workers >= 1, "a pool needs at least one worker"
         self._work = work
-        self._worker_count = workers
+        self.worker_count = workers
+        """It may be raised at any time."""
         self._environment = environment or {}
         self._workers: list[_Worker[JobT]] = []
+        self._retries: deque[_Batch[JobT]] = deque()
         self._batch_size = 1
 
     def run(self, jobs: Iterable[JobT], seconds: float | None = None) -> Generator[tuple[JobT, ResultT | JobFailure]]:
@@ -93,36 +95,44 @@ class Pool(Generic[JobT, ResultT]):
         """
         deadline = math.inf if seconds is None else time.monotonic() + seconds
         pending_jobs = iter(jobs)
-        retries: deque[_Batch[JobT]] = deque()
         try:
-            while self._dispatch(pending_jobs, retries):
+            while self.dispatch(pending_jobs):
                 remaining_s = None if seconds is None else max(0.0, deadline - time.monotonic())
-                ready = wait([worker.connection for worker in self._workers if worker.batch], remaining_s)
-                if not ready:  # The time is up.
+                if not (yield from self.collect(remaining_s)):  # The time is up.
                     return
-                for worker in [worker for worker in self._workers if worker.connection in ready]:
-                    yield from self._collect(worker, retries)
         finally:
-            for worker in self._workers:
-                worker.kill()
-            self._workers.clear()
+            self.close()
 
-    def _dispatch(self, pending_jobs: Iterator[JobT], retries: deque["_Batch[JobT]"]) -> bool:
+    # The steps of `run`, for a caller that has work of its own between them.
+
+    def collect(self, timeout_s: float | None) -> Generator[tuple[JobT, ResultT | JobFailure], None, bool]:
+        """Wait for the first busy workers to answer, and yield their results. Return False if none has in time."""
+        ready = wait([worker.connection for worker in self._workers if worker.batch], timeout_s)
+        for worker in [worker for worker in self._workers if worker.connection in ready]:
+            yield from self._results_of(worker)
+        return bool(ready)
+
+    def close(self) -> None:
+        """Kill the workers, and drop their unfinished jobs."""
+        for worker in self._workers:
+            worker.kill()
+        self._workers.clear()
+        self._retries.clear()
+
+    def dispatch(self, pending_jobs: Iterator[JobT]) -> bool:
         """Give each idle worker a single retry or a new batch. Return whether any worker is busy."""
-        for _ in range(self._worker_count - len(self._workers)):
+        for _ in range(self.worker_count - len(self._workers)):
             self._workers.append(self._start_worker())
         for worker in self._workers:
             if worker.batch:
                 continue
-            if retries:
-                worker.start(retries.popleft())
+            if self._retries:
+                worker.start(self._retries.popleft())
             elif jobs := list(islice(pending_jobs, self._batch_size)):
                 worker.start(_Batch(jobs))
         return any(worker.batch for worker in self._workers)
 
-    def _collect(
-        self, worker: "_Worker[JobT]", retries: deque["_Batch[JobT]"]
-    ) -> Iterator[tuple[JobT, ResultT | JobFailure]]:
+    def _results_of(self, worker: "_Worker[JobT]") -> Iterator[tuple[JobT, ResultT | JobFailure]]:
         """Yield the results of a worker's batch. If it crashed, queue the jobs with their crash count for a retry."""
         batch, worker.batch = worker.batch, None
         assert batch is not None, "only a busy worker answers"
@@ -132,7 +142,7 @@ class Pool(Generic[JobT, ResultT]):
             self._workers.remove(worker)
             status = worker.reap()
             if batch.crashes + 1 < MAX_CRASHES_PER_JOB:
-                retries.extend(_Batch([job], batch.crashes + 1) for job in batch.jobs)
+                self._retries.extend(_Batch([job], batch.crashes + 1) for job in batch.jobs)
             else:
                 (job,) = batch.jobs  # A retry runs alone, so no other job is to blame.
                 yield job, JobFailure.of_status(status)

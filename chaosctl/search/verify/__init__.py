@@ -5,14 +5,15 @@
     model.py            each node as a state machine, whose states `fingerprint.py` tells apart
     order.py            which message may arrive next, if links keep their order
     exhaustive.py       every run of those state machines within the bounds. Start here.
-    walks.py            random runs, which go deeper and prove nothing. `coverage.py` guides them.
+    seeds.py            without named bounds, the swarm on the other cores. It goes deeper, and proves nothing.
+    walks.py            with named bounds, a few random runs within them
     observations.py     the recording of a run, and what the checks say about it
     live.py             the same steps on nodes from which nothing is left out
     counterexample.py   a violation, shortened and written as an ordinary run
     document.py         the verdict, and what it does not cover
 
-This module lets the searches take turns. A turn is an amount of work and not of time, so a faster machine finds the
-same things in the same order.
+This module lets the searches take turns. A turn of the exhaustive search is an amount of work and not of time, so a
+faster machine finds the same things in the same order. Only whether a seed fails first depends on the machine.
 """
 
 import time
@@ -20,7 +21,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from itertools import count, islice
+from itertools import islice
 from typing import NamedTuple
 
 import psutil
@@ -30,29 +31,30 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.guard import GUARD
 from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
-from chaosctl.search.verify.coverage import Coverage
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
 from chaosctl.search.verify.model import Model
-from chaosctl.search.verify.observations import Judge
+from chaosctl.search.verify.observations import LEADER_CHANGE, Judge
 from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
-from chaosctl.search.verify.walks import RandomWalk
+from chaosctl.search.verify.seeds import Seeds
+from chaosctl.search.verify.walks import random_run
 from chaosctl.support import garbage_collector
 
-TURNS_PER_ROUND = 100
-"""What one exhaustive search gets at a time."""
+TURNS_PER_ROUND = 5
+"""What one exhaustive search gets at a time. A worker that has finished its seeds is idle until the round ends."""
 
-WALK_TURNS = 100
-WALK_TURNS_WITH_NAMED_BOUNDS = 10
-"""What the walks get in between. Within named bounds, they add only other random draws and the message log."""
+HEAD_START_ROUNDS = 100
+"""The seeds begin after these, because starting their workers takes longer than a small search."""
 
-FIRST_WALKS = 50
-"""They come before the exhaustive search, which then knows most of the events that the checks read."""
+RANDOM_RUNS = 200
 
 MAX_EXHAUSTIVE_OPERATIONS = 3
 """Of a workload's own script. Each number of operations has its own growing bounds, which share the time."""
 
 MAX_FRUITLESS_TIMERS = 6
-"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads."""
+"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads.
+
+If they change no leader, that may need a crash.
+"""
 
 AUDITS_PER_NODE = 10
 SEEDS_TO_CONFIRM = 30
@@ -60,10 +62,10 @@ SEEDS_TO_CONFIRM = 30
 
 MAX_UNCONFIRMED = 10
 MAX_COUNTEREXAMPLES = 20
-"""How many the walks may offer, and the exhaustive search too. Each shrinks only to a minimum of its own."""
+"""How many are shortened. Each shrinks only to a minimum of its own."""
 
-ROUNDS_FOR_A_SHORTER_ONE = 30
-"""After its first counterexample, the search goes on for this long."""
+ROUNDS_FOR_A_SHORTER_ONE = 600
+"""After a first counterexample or a failed seed, the exhaustive search goes on for this long."""
 
 SHRINK_OVERTIME_S = 10.0
 
@@ -75,12 +77,17 @@ class Finished(NamedTuple):
     bounds: Bounds
     states: int
     compared: frozenset[str]
+    has_leader_change: bool
+    """Whether two nodes became leader in one of its runs. It is known only if `Scope.needs_leader_change`."""
 
 
 class Verification:
-    """The search of one experiment. Its attributes tell at any time what is known. Raises BadInput as `Scope` does."""
+    """The search of one experiment. Its attributes tell at any time what is known. Raises BadInput as `Scope` does.
 
-    def __init__(self, plan: Plan) -> None:
+    It keeps `workers` cores busy, unless the file names bounds. With None, it runs no seeds.
+    """
+
+    def __init__(self, plan: Plan, workers: int | None = None) -> None:
         plan.experiment.code.activate()
         self.scope = Scope(plan)
         self.judge = Judge(self.scope)
@@ -90,8 +97,7 @@ class Verification:
         self.counterexample: JudgedRun | None = None
         self.doubt = ""
         """Why the exhaustive search cannot be trusted for this pattern."""
-        self.walk_count = 0
-        self.compared_in_walks: set[str] = set()
+        self.seeds = Seeds(plan.experiment, workers) if workers and not self.scope.has_named_bounds else None
         self.is_memory_full = False
         self.is_interrupted = False
         self.wall_s = 0.0
@@ -103,7 +109,7 @@ class Verification:
         self._exhaustive_work: deque[Work[None]] = deque()
         self._searches: dict[int, ExhaustiveSearch] = {}
         self._earlier_state_count = 0
-        self._offers: Counter[tuple[str, int]] = Counter()
+        self._offers: Counter[int] = Counter()
         self._unconfirmed_count = 0
         self._deadline = 0.0
 
@@ -117,52 +123,70 @@ class Verification:
         """The checks that the exhaustive searches have seen violated, whether live nodes have repeated that or not."""
         return {name for search in self._searches.values() for name in search.violated}
 
+    @property
+    def has_answer(self) -> bool:
+        """Whether a counterexample or a seed shows a bug, and violates all the checks in `expect.violates`."""
+        if self.seeds and self.seeds.has_answer:
+            return True
+        found = self.counterexample
+        if found is None or self.scope.untolerated_fault(found.steps):
+            return False
+        return found.violated.issuperset(self.scope.plan.experiment.expect.violates)
+
     def run(self, seconds: float, max_bytes: int, on_progress: Callable[[], None] = lambda: None) -> None:
-        """Search until there is a verdict, the time is over, or KeyboardInterrupt is raised. Raises RunError."""
+        """Search until there is a verdict, the time is over, or KeyboardInterrupt is raised.
+
+        Raises RunError, and BadInput as `Seeds.prepare` does.
+        """
         started = time.monotonic()
         self._deadline = started + seconds
         garbage_collector.set_threshold(garbage_collector.SEARCH_THRESHOLD)
         try:
+            if self.seeds:
+                self.seeds.prepare()  # Its simulation has a watchdog of its own, which would end ours.
             with (
                 GUARD,
                 stop_busy_loops(lambda: self.scope.input_count, self._give_up, lambda: False),
                 suppress(BusyLoop),
             ):
                 self._take_turns(max_bytes, on_progress)
-        except CannotVerify as error:
-            self._give_up(str(error))
+            while self.seeds and not self.has_answer and time.monotonic() < self._deadline:
+                self.seeds.wait(self._deadline)
+                on_progress()
         except KeyboardInterrupt:
             self.is_interrupted = True
         finally:
+            if self.seeds:
+                self.seeds.close()
             self.model.close()
             self.wall_s = time.monotonic() - started
 
     def _give_up(self, why: str) -> None:
         self.doubt = f"{why.removesuffix('.')}."
+        self._exhaustive_work.clear()
 
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
+        """Advance the exhaustive search and the seeds, until the exhaustive search has nothing more to do."""
         scope = self.scope
-        walks = self._walk()
         self._exhaustive_work.append(
             self._grow(len(scope.requests) if scope.is_script_fixed else min(1, len(scope.requests)))
         )
         process = psutil.Process()
+        rounds = 0
         rounds_left = ROUNDS_FOR_A_SHORTER_ONE
-        while time.monotonic() < self._deadline:
-            _advance(walks, WALK_TURNS_WITH_NAMED_BOUNDS if scope.has_named_bounds else WALK_TURNS)
-            if self._exhaustive_work and (self.walk_count >= FIRST_WALKS or self.counterexample):
-                self._advance_exhaustive_search()
+        while self._exhaustive_work and rounds_left and time.monotonic() < self._deadline:
+            rounds += 1
+            self._advance_exhaustive_search()
             if self._exhaustive_work and process.memory_info().rss > max_bytes:
                 self.is_memory_full = True
                 self._exhaustive_work.clear()
+            if self.seeds and self.has_answer:
+                self.seeds.close()
+            elif self.seeds and rounds > HEAD_START_ROUNDS:
+                self.seeds.take_turn(self._deadline)
             on_progress()
-
-            if self.counterexample is not None and self._wanted <= self.counterexample.violated:
+            if self.has_answer or (self.counterexample and self._wanted <= self.counterexample.violated):
                 rounds_left -= 1
-                if not rounds_left or not self._exhaustive_work:
-                    return
-            elif not self._exhaustive_work and scope.has_named_bounds:
-                return
 
     # The exhaustive search.
 
@@ -171,14 +195,18 @@ class Verification:
         try:
             if _advance(work, TURNS_PER_ROUND):
                 self._exhaustive_work.append(work)
-        except CannotVerify as error:  # The walks need no model, so they may still find a violation.
-            self.model.shared_variables.require_unchanged()
-            self.doubt = str(error)
-            self._exhaustive_work.clear()
+        except CannotVerify as error:  # The seeds need no model, so they may still find a violation.
+            self._give_up(str(error))
+            try:
+                self.model.shared_variables.require_unchanged()
+            except CannotVerify as cause:
+                self._give_up(str(cause))
 
     def _grow(self, operations: int) -> Work[None]:
-        """Search with larger and larger bounds. Once they allow a timer, begin the same with one more operation."""
+        """Search with larger and larger bounds, and begin the same with one more operation."""
         scope = self.scope
+        # A pass waits for the required operations, so they begin early. Further ones begin once a timer is finished.
+        before_next = Bounds() if operations < scope.required_operations else Bounds(timers=1)
         bounds: Bounds | None = Bounds()
         while bounds is not None:
             search = yield from self._search(operations, bounds)
@@ -186,9 +214,13 @@ class Verification:
                 self.model.audit(node, self._random)
                 yield
             self.model.shared_variables.require_unchanged()
+            has_leader_change = LEADER_CHANGE in search.passed
             if not search.violated:
-                self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
-            if bounds == Bounds(timers=1) and 0 < operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
+                compared = frozenset(search.passed - {LEADER_CHANGE})
+                self.finished[operations] = Finished(
+                    operations, bounds, search.state_count, compared, has_leader_change
+                )
+            if bounds == before_next and 0 < operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
                 self._exhaustive_work.append(self._grow(operations + 1))
             # If the protocol has not got far enough for any check, it waits for a timer, and faults would not help.
             needs_timer = scope.own_checks.isdisjoint(search.passed) and bounds.timers < scope.limits.timers
@@ -196,7 +228,11 @@ class Verification:
                 self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
             if needs_timer and bounds.timers == MAX_FRUITLESS_TIMERS and not scope.is_script_fixed:
                 return
+            if scope.needs_leader_change and operations == scope.required_operations and not has_leader_change:
+                needs_timer |= bounds.timers < MAX_FRUITLESS_TIMERS
             bounds = bounds._replace(timers=bounds.timers + 1) if needs_timer else bounds.grown(scope.limits)
+        if scope.has_named_bounds and (self.model.draws_numbers or self.judge.message_readers):
+            yield from self._try_random_runs()
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
         """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""
@@ -211,13 +247,13 @@ class Verification:
 
     def _confirm(self, violated: frozenset[str], find_path: Work[Trace]) -> Work[None]:
         """Repeat a violation of the model on live nodes. If that fails too often, raise CannotVerify."""
-        if not self._is_of_interest(violated, "model"):
+        if not self._is_of_interest(violated):
             return
         steps = steps_of(self.model, (yield from find_path))
         for seed in range(SEEDS_TO_CONFIRM if self.model.draws_numbers else 1):
             run = self._play(seed, steps)
             if run.violated & violated:
-                self._offer(run, "model", violated)
+                self._offer(run, violated)
                 return
             yield
         self.doubt = (
@@ -229,19 +265,12 @@ class Verification:
         if self._unconfirmed_count == MAX_UNCONFIRMED:
             raise CannotVerify(self.doubt)
 
-    # The random walks.
-
-    def _walk(self) -> Work[None]:
-        coverage = Coverage()
-        for number in count():
-            run = yield from RandomWalk(self.scope, coverage, self._random).walk()
-            violated, passed = self.judge.judge(run.log.finish(), has_messages=True)
-            self.walk_count += 1
-            self.compared_in_walks |= passed
-            if number < FIRST_WALKS:
-                self.model.shared_variables.require_unchanged()
-            if violated and self._is_of_interest(violated, "walk"):
-                self._offer(JudgedRun(run.seed, run.steps, violated), "walk", violated)
+    def _try_random_runs(self) -> Work[None]:
+        for _ in range(RANDOM_RUNS):
+            run = random_run(self.scope, self._random)
+            violated, _ = self.judge.judge(run.log.finish(), has_messages=True)
+            if violated and self._is_of_interest(violated):
+                self._offer(JudgedRun(run.seed, run.steps, violated), violated)
             yield
 
     # The counterexample. The best one violates most of the checks in `expect.violates`, and then is the shortest.
@@ -249,15 +278,15 @@ class Verification:
     def _score(self, violated: frozenset[str]) -> int:
         return len(self._wanted & violated) + bool(violated)
 
-    def _is_of_interest(self, violated: frozenset[str], source: str) -> bool:
+    def _is_of_interest(self, violated: frozenset[str]) -> bool:
         score = self._score(violated)
         best_score = self._score(self.counterexample.violated) if self.counterexample else 0
-        return score >= best_score and self._offers[source, score] < MAX_COUNTEREXAMPLES
+        return score >= best_score and self._offers[score] < MAX_COUNTEREXAMPLES
 
-    def _offer(self, found: JudgedRun, source: str, suspected: frozenset[str]) -> None:
+    def _offer(self, found: JudgedRun, suspected: frozenset[str]) -> None:
         """Shorten a counterexample, and keep it if it is the best so far."""
         self.model.shared_variables.require_unchanged()
-        self._offers[source, self._score(suspected)] += 1
+        self._offers[self._score(suspected)] += 1
         score = self._score(found.violated)
         for run in shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):
             rivals = [self.counterexample or run, run]

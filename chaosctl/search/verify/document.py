@@ -1,6 +1,6 @@
 """The verdict of `verify`, with all that a reader needs to know how far it holds."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import cast
 
@@ -11,16 +11,21 @@ from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.analysis.history.files.search_documents import FinishedBounds, VerifyDocument, Violation
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
-from chaosctl.search.verify import Verification
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT
+from chaosctl.search.sweep import as_document, keep_failures
+from chaosctl.search.verify import Finished, Verification
 from chaosctl.search.verify.counterexample import JudgedRun, gap_in, write_run
 from chaosctl.search.verify.scope import ClientRequest, Scope
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import plural
 
 WHY_LEFT_OUT = {Timing.TRUE_TIMES: "needs true times", Timing.END_OF_RUN: "needs a run that has come to rest"}
 
+WHY_IN_PART = "needs final reads to find what was lost, so only the other reads were compared"
+
 
 def conclude(search: Verification, results: Path) -> VerifyDocument:
-    """Return the result of a search that has ended, and write its counterexample as a run below `results`."""
+    """Return the result of a search that has ended, and write its failed runs below `results`."""
     scope = search.scope
     experiment = scope.plan.experiment
     expected = Verdict(experiment.expect.verdict)
@@ -31,9 +36,17 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     # A check may read the message log in only some runs. The exhaustive search has not judged those.
     compared = [name for name in compared if name not in search.judge.message_readers]
 
+    found, swarm, seed = search.counterexample, None, None
+    if search.seeds:
+        seed = search.seeds.failure
+        search.seeds.sweep.is_interrupted = search.is_interrupted
+        swarm = as_document(search.seeds.sweep, keep_failures(search.seeds.sweep, results))
+    if seed and found and why_not_blamed(scope, found):
+        found = None  # It proves no bug, and would read as if it explained the seed.
+
     violation = None
-    if (found := search.counterexample) is None:
-        why_unknown = _why_nothing_is_shown(search, compared)
+    if found is None:
+        why_unknown = _why_seeds_forbid_a_pass(search) or _why_nothing_is_shown(search, compared)
         verdict, why = Verdict.PASS, "No violation within these bounds."
         exit_code = exit_code_for(verdict, expected)
     else:
@@ -50,6 +63,10 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
             )
     if why_unknown:
         verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
+    # The few steps of a counterexample are easier to read than a seed, unless only the seed is what the file expects.
+    if seed and (verdict is not Verdict.FAIL or (seed.as_expected and exit_code is not ExitCode.PASSED)):
+        verdict, why = Verdict.FAIL, f"Seed {seed.seed} of the swarm violates {', '.join(seed.violated)}."
+        exit_code = ExitCode.PASSED if seed.as_expected else ExitCode.REGRESSED
 
     return VerifyDocument(
         schema=SCHEMA_VERSION,
@@ -63,22 +80,38 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         is_interrupted=search.is_interrupted,
         is_memory_full=search.is_memory_full,
         counterexample=violation,
-        finished=[
-            cast("FinishedBounds", {"operations": each.operations, **each.bounds._asdict(), "states": each.states})
-            for each in finished
-        ],
+        finished=[_as_row(each, scope) for each in finished],
         script=[_request_text(request) for request in scope.requests.values()],
         states=search.state_count,
-        walks=search.walk_count,
+        swarm=swarm,
         compared=compared,
         undecided={
-            name: _why_undecided(search, name)
+            name: WHY_IN_PART if name in compared else _why_undecided(search, name)
             for name in scope.plan.subject.check_names
-            if name not in compared and not (found and name in found.violated)
+            if (name not in compared or _compares_final_reads(name)) and not (found and name in found.violated)
         },
         held_fixed=list(_held_fixed(search)),
         wall_s=search.wall_s,
     )
+
+
+def _as_row(finished: Finished, scope: Scope) -> FinishedBounds:
+    row = {"operations": finished.operations, **finished.bounds._asdict(), "states": finished.states}
+    if scope.needs_leader_change:
+        row["has_leader_change"] = finished.has_leader_change
+    return cast("FinishedBounds", row)
+
+
+def _why_seeds_forbid_a_pass(search: Verification) -> str:
+    """Return what a seed without a verdict may hide, or "". One that only tested nothing hides nothing."""
+    if search.seeds is None:
+        return ""
+    sweep = search.seeds.sweep
+    if suspected := sweep.suspected_seeds:
+        return f"Seed {min(suspected)} of the swarm may have found a bug, but its run could not prove that."
+    if not_run := [*sweep.job_failures, *(result.seed for result in sweep.with_verdict(RUN_ERROR_VERDICT))]:
+        return search.doubt or f"Seed {min(not_run)} of the swarm ended with an error, which may be a bug."
+    return ""
 
 
 def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # noqa: PLR0911 - one for each reason.
@@ -96,8 +129,18 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # 
         return f"The search did not finish even the smallest bounds. {cause}"
     if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
         return f"The search did not finish the bounds in [verify]. {cause}"
+    if scope.own_checks.isdisjoint(search.judge.checks):
+        return (
+            "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
+            "Use `chaosctl sweep --swarm`."
+        )
+    large_enough = [each for each in search.finished.values() if each.operations >= scope.required_operations]
+    large_enough = [each for each in large_enough if each.has_leader_change or not scope.needs_leader_change]
+    if not large_enough:
+        advice = f"Raise {limit}, use fewer nodes, or name the bounds that are enough for you in [verify]."
+        return f"{_why_too_small(scope, [*search.finished.values()])} {cause if search.is_interrupted else advice}"
 
-    if scope.own_checks.isdisjoint(compared):
+    if not any(scope.own_checks.intersection(compared, each.compared) for each in large_enough):
         advice = cause if search.is_interrupted else "Allow more time or more timers, or use `chaosctl sweep --swarm`."
         return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
     if search.is_interrupted and scope.plan.experiment.expect.verdict == "fail":
@@ -108,29 +151,41 @@ def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # 
     return ""
 
 
-def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
-    """Return why a counterexample may be outside of what the pattern promises, or "" if it is within that.
+def _why_too_small(scope: Scope, finished: Sequence[Finished]) -> str:
+    """Return what a pass needs, and how far the search has come."""
+    count = scope.required_operations
+    needs = [f"{count} {plural(count, 'operation')}"] if count else []
+    needs += ["a change of leader"] if scope.needs_leader_change else []
+    largest = max(each for each in finished if each.operations <= count)
+    operations, timers = largest.operations, largest.bounds.timers
+    reached = f"{operations} {plural(operations, 'operation')} and {timers} {plural(timers, 'timer')}"
+    if scope.needs_leader_change and not largest.has_leader_change:
+        reached += ", with which the leader never changes"
+    return (
+        f"A pass needs bounds that could have shown a bug: {' and '.join(needs)}. The search finished only {reached}."
+    )
 
-    Late messages explain any order of deliveries, and paused nodes any order of timers.
-    """
-    has_timers = any(step.kind == "timer" for step in found.steps)
-    for fault in ("delay", "pause") if has_timers else ("delay",):
-        if fault not in scope.pattern.tolerates:
-            return (
-                f"A run violates {', '.join(sorted(found.violated))}, but its messages and timers may be late, and the "
-                f'pattern does not claim to tolerate "{fault}". If it should, add that to `Pattern.tolerates`.'
-            )
+
+def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
+    """Return why a counterexample may be outside of what the pattern promises, or "" if it is within that."""
+    if fault := scope.untolerated_fault(found.steps):
+        return (
+            f"A run violates {', '.join(sorted(found.violated))}, but its messages and timers may be late, and the "
+            f'pattern does not claim to tolerate "{fault}". If it should, add that to `Pattern.tolerates`.'
+        )
     return ""
+
+
+def _compares_final_reads(name: str) -> bool:
+    return getattr(load_check(name), "compares_final_reads", False)
 
 
 def _why_undecided(search: Verification, name: str) -> str:
     if name not in search.judge.checks:
         return WHY_LEFT_OUT[timing_of(load_check(name))]
     if name in search.judge.message_readers:
-        return "needs the message log, which only the random runs have"
-    if name not in search.compared_in_walks:
-        return "had nothing to compare"
-    return "had something to compare only in the random runs"
+        return "needs the message log, which only random runs have"
+    return "had nothing to compare"
 
 
 def _held_fixed(search: Verification) -> Iterator[str]:

@@ -50,8 +50,6 @@ class LiveRun:
         """The steps that were taken."""
         self.messages: list[SentMessage] = []
         """All that can arrive, oldest first."""
-        self.output: list[bytes] = []
-        """The bodies of all that the node of the last step has written in it."""
         self.machines = {node: _LiveMachine(self, node) for node in scope.nodes}
         self._copies: Counter[Step] = Counter()
         self._by_link_and_type: defaultdict[tuple[str, str, str], list[SentMessage]] = defaultdict(list)
@@ -93,7 +91,6 @@ class LiveRun:
             self._take(machine, step)
 
     def _take(self, machine: "_LiveMachine", step: Step) -> None:
-        self.output = []
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         taken = self._apply(machine, step)
         if taken is not None:
@@ -110,7 +107,6 @@ class LiveRun:
     def route(self, node: str, line: bytes) -> bytes | None:
         """Record a line of a node. Return the line to deliver if it is a message to that node itself."""
         envelope = decode_envelope(line)
-        self.output.append(bytes(envelope.body))
         is_for_client = envelope.dest in self.scope.requests
         if is_for_client:
             self._record_sent(envelope)

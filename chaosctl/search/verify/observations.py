@@ -1,19 +1,20 @@
 """Turns what the nodes of a search did into a `Recording`, and holds that against the experiment's checks."""
 
 from functools import cache, cached_property, partial
-from typing import Any, Literal, NamedTuple
+from typing import Any, ClassVar, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing, timing_of
+from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
-from chaosctl.analysis.history.events import EventName, names_read
+from chaosctl.analysis.history.events import EventName, names_read, node_events
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.decide import checks_of_prefix, run_check
-from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.analysis.verdict.result import CheckResult, Verdict, passed, untested
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
@@ -38,6 +39,9 @@ _RUNNER_EVENTS: dict[str, tuple[type[RunnerEvent], ...]] = {
 _decode_event = msgspec.json.Decoder(EventReport).decode
 
 CRASH = Crash()
+
+LEADER_CHANGE = "a change of leader"
+"""Stands among the passed checks of a run in which two different nodes have become leader."""
 
 
 class Observation(NamedTuple):
@@ -185,8 +189,10 @@ class Judge:
         """The checks that have read the message log, which only a run on live nodes has."""
         self.misfits: dict[str, str] = {}
         """Why a check could not read a recording, by its name."""
+        self._judged = self.checks | ({LEADER_CHANGE: _LeaderChange()} if scope.needs_leader_change else {})
         self.names_by_timing = {
-            timing: [name for name, check in self.checks.items() if timing_of(check) is timing] for timing in self.reads
+            timing: [name for name, check in self._judged.items() if timing_of(check) is timing]
+            for timing in self.reads
         }
 
     def judge(self, rows: Recording, *, has_messages: bool) -> Judgement:
@@ -196,10 +202,10 @@ class Judge:
         logs_read = recording.logs_read
         logs_read.clear()  # So far, only the index has read the events.
 
-        violated, passed = set(), set()
+        violated, compared = set(), set()
         for timing, names in self.names_by_timing.items():
             for name in names:
-                result = run_check(name, self.checks[name], recording, partial(self.misfits.setdefault, name))
+                result = run_check(name, self._judged[name], recording, partial(self.misfits.setdefault, name))
                 if "messages" in logs_read:
                     logs_read.remove("messages")
                     self.message_readers.add(name)
@@ -208,9 +214,20 @@ class Judge:
                 if result.result is Verdict.FAIL and not result.overdue:  # What is overdue may still happen.
                     violated.add(name)
                 elif result.result is Verdict.PASS and (not result.counts or any(result.counts.values())):
-                    passed.add(name)
+                    compared.add(name)
             self.reads[timing] = Reads(self.reads[timing].names | asked_for, self.reads[timing].logs | logs_read)
-        return Judgement(frozenset(violated), frozenset(passed))
+        return Judgement(frozenset(violated), frozenset(compared))
+
+
+class _LeaderChange:
+    """Passes if two different nodes have become leader. As a check, it makes the search keep the events it reads."""
+
+    needs: ClassVar[tuple[Need, ...]] = ()
+    timing = Timing.NO_ORDER
+
+    def judge(self, recording: Recording) -> CheckResult:
+        leaders = {claim.node for claim in node_events(recording, recording.info.leader_event or "")}
+        return passed("The leader changed.") if len(leaders) > 1 else untested("The leader did not change.")
 
 
 class _WatchedLog:

@@ -3,8 +3,6 @@
 from pathlib import Path
 from textwrap import dedent, indent
 
-import pytest
-
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.document import conclude
@@ -44,13 +42,6 @@ TOY = Pattern(
     {declared}
 )
 """
-
-
-@pytest.fixture
-def without_walks(monkeypatch):
-    """Leave all finding to the exhaustive search."""
-    monkeypatch.setattr("chaosctl.search.verify.FIRST_WALKS", 0)
-    monkeypatch.setattr(Verification, "_walk", lambda _self: iter(()))
 
 
 def write_toy(members, definitions="", check="election-safety", declared=""):

@@ -13,8 +13,6 @@ from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.search.verify.live import LiveRun
 from tests.search.verify.conftest import search_of, verify, write_toy
 
-pytestmark = pytest.mark.usefixtures("without_walks")
-
 SEEN = set()
 
 RECORDING_CHECK = """

@@ -7,8 +7,6 @@ import pytest
 
 from tests.search.verify.conftest import verify, work, write_toy
 
-pytestmark = pytest.mark.usefixtures("without_walks")
-
 DEFINITIONS = """
 FIRST, SECOND, THIRD, LAST = object(), object(), object(), object()
 NEXT = {FIRST: SECOND, SECOND: THIRD, THIRD: LAST}

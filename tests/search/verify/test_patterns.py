@@ -22,7 +22,6 @@ def verify_shipped(name, *overrides):
 
 
 @pytest.mark.thorough
-@pytest.mark.usefixtures("without_walks")
 @pytest.mark.parametrize(("pattern", "variant", "check"), CLASSIC_BUGS)
 def test_the_exhaustive_search_finds_a_classic_bug(pattern, variant, check, monkeypatch):
     monkeypatch.setattr("chaosctl.search.verify.ROUNDS_FOR_A_SHORTER_ONE", 1)

@@ -51,7 +51,6 @@ def test_search_without_time_or_memory_is_unknown(limit, advice):
     assert_unknown(result_of(search_of("timers = 1"), **limit), advice)
 
 
-@pytest.mark.usefixtures("without_walks")
 def test_endless_search_can_be_interrupted_and_claims_only_the_finished_bounds():
     write_toy(PING_PONG)
     search = search_of("timers = 1")
@@ -124,20 +123,21 @@ def test_call_outside_of_the_role_names_the_cure(call, advice):
         verify("timers = 1")
 
 
-@pytest.mark.usefixtures("without_walks")
 def test_check_may_ask_for_an_event_late():
     write_toy_with_check("return violated('Both.')")
     assert verify("timers = 2")["verdict"] == "fail"
 
 
-@pytest.mark.usefixtures("without_walks")
-def test_check_that_reads_messages_only_for_its_evidence_does_not_pass():
-    write_toy_with_check("return violated(f'Both, after {len(list(recording.messages()))} messages.')")
+@pytest.mark.parametrize(("result", "verdict"), [("violated", "fail"), ("passed", "unknown")])
+def test_check_that_reads_messages_can_fail_but_not_pass(result, verdict):
+    write_toy_with_check(f"return {result}(f'Both, after {{len(list(recording.messages()))}} messages.')")
+    assert verify("timers = 2")["verdict"] == verdict
 
-    result = verify("timers = 2")
 
-    assert result["verdict"] == "unknown"
-    assert "needs the message log" in result["undecided"]["own.py"]
+@pytest.mark.parametrize(("timers", "verdict"), [(1, "pass"), (2, "fail")])
+def test_other_random_draws_are_tried_within_named_bounds(timers, verdict):
+    write_toy(work("draw = self.random.random()\nawait self.sleep(1)\nawait self.sleep(1)\nassert draw < 0.7"))
+    assert verify(f"timers = {timers}")["verdict"] == verdict
 
 
 def test_exception_of_a_check_reaches_its_author():
@@ -159,7 +159,6 @@ def test_pass_admits_that_no_crash_cut_off_the_first_start():
     assert "first start" in " ".join(verify("crashes = 1")["held_fixed"])
 
 
-@pytest.mark.usefixtures("without_walks")
 def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     write_toy("""
         count = 0
@@ -202,7 +201,6 @@ def test_an_iterator_that_outlasts_a_run_blames_nobody():
     assert "TURNS" in result["why"]
 
 
-@pytest.mark.usefixtures("without_walks")
 def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch):
     def stop(*_arguments):
         raise KeyboardInterrupt

@@ -17,6 +17,7 @@ from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
     final_reads_of,
     overdue_in_final_read,
+    result_of_prefix,
     unread_nodes,
     why_unread,
 )
@@ -40,12 +41,17 @@ class CounterSums:
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
+    compares_final_reads = True
 
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
         reads = successful_calls(recording, "read")
         initial = recording.info.initial or 0
-        return _find_read_out_of_bounds(initial, adds, reads) or _judge_final_sums(recording, initial, adds, reads)
+        if violation := _find_read_out_of_bounds(initial, adds, reads):
+            return violation
+        if recording.info.is_counterexample:
+            return result_of_prefix(reads)
+        return _judge_final_sums(recording, initial, adds, reads)
 
 
 class CounterCurrent:

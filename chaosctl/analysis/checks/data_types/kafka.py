@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
-from chaosctl.analysis.checks.final_reads import marks_final_reads
+from chaosctl.analysis.checks.final_reads import marks_final_reads, result_of_prefix
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.damaged_files import damaged_nodes
@@ -51,12 +51,15 @@ class Kafka:
 
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("send"), Succeeded("poll"), CompleteRun())
+    compares_final_reads = True
 
     def judge(self, recording: Recording) -> CheckResult:
         history = _LogHistory(recording)
         counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
         if violation := next(history.violations(), None):
             return violated(violation.why, *violation.evidence, **counts)
+        if recording.info.is_counterexample:
+            return result_of_prefix(history.polls)
         why = history.why_final_polls_incomplete(recording)
         if why is not None:
             return still_settling(recording, why, **counts)

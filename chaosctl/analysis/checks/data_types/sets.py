@@ -18,6 +18,7 @@ from chaosctl.analysis.checks.final_reads import (
     WHY_NO_FINAL_READ,
     final_reads_of,
     overdue_in_final_read,
+    result_of_prefix,
     unread_nodes,
     why_unread,
 )
@@ -54,6 +55,7 @@ class SetFull:
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
+    compares_final_reads = True
 
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f in ADD_OPERATIONS]
@@ -61,6 +63,8 @@ class SetFull:
         initial = recording.info.initial or []
         if violation := _find_invalid_read(adds, reads, initial):
             return violation
+        if recording.info.is_counterexample:
+            return result_of_prefix(reads)
 
         finals = final_reads_of(recording, adds, reads)
         for read in finals:

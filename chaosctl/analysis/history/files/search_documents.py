@@ -202,6 +202,8 @@ class FinishedBounds(TypedDict):
     duplicates: int
     slow_syncs: int
     states: int
+    has_leader_change: NotRequired[bool]
+    """Whether the leader changes in one of these runs. It is there only if a pass needs that."""
 
 
 class Violation(TypedDict):
@@ -233,12 +235,12 @@ class VerifyDocument(TypedDict):
     script: list[str]
     states: int
     """Of all exhaustive searches, finished or not."""
-    walks: int
-    """The number of random runs. They use the whole script, and go beyond `finished` unless the file names bounds."""
+    swarm: SweepDocument | None
+    """The seeds that ran beside the exhaustive search, unless the file names bounds. They add nothing to a pass."""
     compared: list[str]
     """The checks that compared something within the finished bounds."""
     undecided: dict[str, str]
-    """Why each other check could not decide."""
+    """Why each other check could not decide, or a compared one only in part."""
     held_fixed: list[str]
     """A sentence for each thing that the exhaustive search did not vary."""
     wall_s: float
