@@ -40,5 +40,5 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
         yield Table("What they cover", (), list(verify_text.coverage_rows(document)))
     if swarm := document["swarm"]:
         yield failures_table(swarm, failed_runs(swarm, folder))
-        yield Table("Next, for the seed", (), list(verify_text.seed_commands(swarm).items()))
+        yield Table("Commands for the failed seeds", (), list(verify_text.seed_commands(swarm).items()))
         yield undecided_table(swarm)

@@ -95,11 +95,12 @@ def swarm_line(swarm: SweepDocument) -> str:
 
 
 def seed_commands(swarm: SweepDocument) -> dict[str, str]:
-    """Return the commands for the run of the first group of failed seeds, if there is one, by their purpose."""
-    if not swarm["groups"]:
-        return {}
-    run = shell_argument(swarm["groups"][0]["run"])
-    return {"Repeat the seed": f"chaosctl replay {run}", "Shrink the seed": f"chaosctl shrink {run}"}
+    """Return the commands for the first seed of each group of failed ones, by their purpose."""
+    return {
+        f"{purpose} seed {group['seeds'][0]}": f"chaosctl {command} {shell_argument(group['run'])}"
+        for group in swarm["groups"]
+        for purpose, command in (("Repeat", "replay"), ("Shrink", "shrink"))
+    }
 
 
 def shows_bounds(document: VerifyDocument) -> bool:

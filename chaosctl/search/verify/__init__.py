@@ -6,7 +6,7 @@
     order.py            which message may arrive next, if links keep their order
     exhaustive.py       every run of those state machines within the bounds. Start here.
     seeds.py            without named bounds, the swarm on the other cores. It goes deeper, and proves nothing.
-    walks.py            with named bounds, a few random runs within them
+    walks.py            a few random runs, where the seeds cannot help
     observations.py     the recording of a run, and what the checks say about it
     live.py             the same steps on nodes from which nothing is left out
     counterexample.py   a violation, shortened and written as an ordinary run
@@ -171,6 +171,8 @@ class Verification:
         self._exhaustive_work.append(
             self._grow(len(scope.requests) if scope.is_script_fixed else min(1, len(scope.requests)))
         )
+        if scope.plan.experiment.workload.script and not scope.has_named_bounds:
+            self._exhaustive_work.append(self._try_random_runs())
         process = psutil.Process()
         rounds = 0
         rounds_left = ROUNDS_FOR_A_SHORTER_ONE

@@ -14,6 +14,9 @@ from chaosctl.search.swarm import offers_of
 from chaosctl.search.sweep import Sweep, SweepOptions, seed_jobs
 from chaosctl.support.errors import RunError
 
+SHARE_OF_ONE_CORE = 2 / 3
+"""What the seeds get if there is only one. They find most bugs, while more time adds little to the finished bounds."""
+
 
 class Seeds:
     """A swarm that keeps `workers` cores busy, of which this process counts as one. It needs `close`."""
@@ -41,12 +44,12 @@ class Seeds:
     def take_turn(self, deadline: float) -> None:
         """Keep the workers busy while this process has other work. Raises RunError if most seeds crash their worker.
 
-        If there is only one core to use, this process and a worker get it for half of the time each.
+        If there is only one core to use, this process and a worker take turns.
         """
         if self._workers > 1:
             self._collect(0.0)
             self._pool.dispatch(self._jobs)
-        elif self._started + 2 * self._waited_s <= (now := time.monotonic()):
+        elif self._started + self._waited_s / SHARE_OF_ONE_CORE <= (now := time.monotonic()):
             self.wait(deadline)
             self._waited_s += time.monotonic() - now
 

@@ -1,7 +1,7 @@
-"""Random runs on live nodes within named bounds, as a spot check of two things that the model leaves out.
+"""Random runs on live nodes, as a spot check where the swarm's seeds cannot help.
 
-The model has one value for each random draw, and no message log, which some checks read. Without named bounds, the
-swarm's seeds have both. But those go beyond any bounds, so with named ones these runs take their place.
+The model has one value for each random draw, and no message log, which some checks read. Seeds have both, but they
+would go beyond named bounds. And for a file with a script they draw no faults, so they try few orders of its events.
 """
 
 from collections import Counter
