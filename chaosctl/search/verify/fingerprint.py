@@ -112,7 +112,7 @@ def fingerprint(roots: Iterable[object], shared_ids: Container[int] = ()) -> byt
     return _hash(words) + _hash(layouts)
 
 
-def _hash(words: object) -> bytes:
+def _hash(words: list[Any]) -> bytes:
     # Later versions of marshal depend on reference counts.
     return blake2b(marshal.dumps(words, 2), digest_size=VALUE_BYTES).digest()
 

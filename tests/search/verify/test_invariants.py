@@ -10,8 +10,6 @@ from tests.cli.test_docs_extend import run_chaosctl
 from tests.search.verify.conftest import result_of, search_of, verify, work, write_toy
 from tests.search.verify.test_exhaustive import ADDER, GENERATED, histories_of_brute_force
 
-pytestmark = pytest.mark.usefixtures("without_walks")
-
 SEEN = set()
 
 COLLECTS = """
