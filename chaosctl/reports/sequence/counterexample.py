@@ -14,13 +14,14 @@ from chaosctl.analysis.history.files.search_documents import Step as Input
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.notes import event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import work_id
-from chaosctl.reports.sequence.words import answer_words, request_words, words_for
+from chaosctl.reports.sequence.words import answer_words, event_words, request_words, words_for
 from chaosctl.reports.transcript import body_of, rows_in_order
 from chaosctl.support.text import plural, printable
 
@@ -49,12 +50,12 @@ class Counterexample:
     def steps(self) -> list[Step]:
         """Return all steps in order. Each input has an instant of its own, which its effects share."""
         inputs = [self._of_input(each, is_duplicate=again) for each, again in with_duplicates_marked(self._inputs)]
-        slow_syncs = [
-            Note(time_ns=each.time_ns, lifelines=(each.node,), text=slow_sync_words(each.syncs))
+        endings = [
+            Note(time_ns=each.time_ns, lifelines=(each.node,), text=words)
             for each in self._inputs
-            if each.syncs is not None
+            if (words := ending_words(each))
         ]
-        return sorted([*inputs, *self._effects(), *slow_syncs], key=lambda step: step.time_ns)
+        return sorted([*inputs, *self._effects(), *endings], key=lambda step: step.time_ns)
 
     def _of_input(self, taken: Input, *, is_duplicate: bool) -> Step:
         note = partial(Note, time_ns=taken.time_ns, lifelines=(taken.node,))
@@ -100,8 +101,11 @@ class Counterexample:
         if row.role == RUNNER:
             if row.event == Died.event_name():
                 yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
+        elif change_in(row):
+            if (text := event_words(row, info)) and (row.time or is_evidence):  # At time 0, all nodes start.
+                yield note(text=text, is_evidence=is_evidence)
         elif is_evidence or kind != "event" or row.event in info.event_captions or row.event in info.milestones:
-            text = words_for(row.event, row.fields, info.event_captions.get(row.event))
+            text = event_words(row, info)
             yield note(text=text, kind=kind, is_evidence=is_evidence, transaction=work_id(info, row.fields))
 
     def _of_answer(self, row: Operation) -> Arrow:
@@ -140,6 +144,11 @@ def input_words(taken: Input) -> str:
     return printable(words[taken.kind])
 
 
-def slow_sync_words(finished: int) -> str:
-    """Return what a node does whose disk is slow after this number of finished syncs."""
-    return "begins a slow sync" + (f" after {finished} quick {plural(finished, 'one')}" if finished else "")
+def ending_words(taken: Input) -> str:
+    """Return how a step ends if a crash cuts it off or its disk is slow, and otherwise ""."""
+    if taken.crash_at:
+        which = f" (pass {taken.crash_pass})" if taken.crash_pass > 1 else ""
+        return printable(f"gets only as far as {taken.crash_at}{which}")
+    if taken.syncs is None:
+        return ""
+    return "begins a slow sync" + (f" after {taken.syncs} quick {plural(taken.syncs, 'one')}" if taken.syncs else "")

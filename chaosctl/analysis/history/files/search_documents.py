@@ -181,6 +181,10 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     """Which of several equal messages or timers it is, from 0."""
     syncs: int | None = None
     """If a sync is still going on after this step, how many have finished before it."""
+    crash_at: str = ""
+    """The point at which a crash cuts this step off, if one does. The next step restarts the node."""
+    crash_pass: int = 0
+    """At which pass of that point within this step, from 1."""
     time_ns: int = 0
     """The time that its effects have in the logs of the run. A replay ignores it."""
 
@@ -202,6 +206,8 @@ class FinishedBounds(TypedDict):
     duplicates: int
     slow_syncs: int
     states: int
+    has_leader_change: NotRequired[bool]
+    """Whether the leader changes in one of these runs. It is there only if a pass needs that."""
 
 
 class Violation(TypedDict):
@@ -211,6 +217,8 @@ class Violation(TypedDict):
     why: str
     steps: list[Step]
     run: str
+    changes: NotRequired[list[str]]
+    """What each step does to the variables of its node, if the roles show any."""
 
 
 class VerifyDocument(TypedDict):
@@ -233,12 +241,14 @@ class VerifyDocument(TypedDict):
     script: list[str]
     states: int
     """Of all exhaustive searches, finished or not."""
-    walks: int
-    """The number of random runs. They use the whole script, and go beyond `finished` unless the file names bounds."""
+    swarm: SweepDocument | None
+    """The seeds that ran beside the exhaustive search, unless the file names bounds. They add nothing to a pass."""
     compared: list[str]
     """The checks that compared something within the finished bounds."""
+    invariants: list[str]
+    """The invariants that held within the finished bounds. That alone is no pass: they hold if nothing happens."""
     undecided: dict[str, str]
-    """Why each other check could not decide."""
+    """Why each other check could not decide, or a compared one only in part."""
     held_fixed: list[str]
     """A sentence for each thing that the exhaustive search did not vary."""
     wall_s: float
