@@ -92,7 +92,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         undecided={
             name: WHY_IN_PART if name in compared else _why_undecided(search, name)
             for name in scope.plan.subject.check_names
-            if (name not in compared or _compares_final_reads(name)) and not (found and name in found.violated)
+            if (name not in compared or _compares_final_reads(search, name)) and not (found and name in found.violated)
         },
         held_fixed=list(_held_fixed(search)),
         wall_s=search.wall_s,
@@ -180,8 +180,8 @@ def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
     return ""
 
 
-def _compares_final_reads(name: str) -> bool:
-    return getattr(load_check(name), "compares_final_reads", False)
+def _compares_final_reads(search: Verification, name: str) -> bool:
+    return getattr(search.judge.checks[name], "compares_final_reads", False)
 
 
 def _why_undecided(search: Verification, name: str) -> str:
