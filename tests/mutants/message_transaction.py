@@ -11,7 +11,7 @@ MESSAGE_TRANSACTION = (
     Mutant(
         pattern="message-transaction",
         name="delivers-once",
-        edits=(Edit("Broker.deliver_until_answered", old="await backoff.sleep()", new="return"),),
+        edits=(Edit("Broker.deliver_until_answered", old="is_repeated = True", new="return"),),
         check="nothing-left",
         schedule="message-transaction/late-and-double",
     ),

@@ -55,3 +55,22 @@ def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(si
 
     assert run.verdict == "pass", run.why
     assert not run.events("dead_lettered")
+
+
+@pytest.mark.parametrize(
+    ("overrides", "verdict"),
+    [([], "unknown"), (["workload.timeout=200ms"], "fail"), (["workload.timeout=1s"], "pass")],
+    ids=["default", "as advised", "chosen"],
+)
+def test_the_default_patience_of_clients_does_not_hide_an_outage(simulate, overrides, verdict):
+    experiment = """
+        duration = "3s"
+        system = { pattern = "raft", options = { election_timeout_min = "400ms", election_timeout_max = "500ms" } }
+        workload.rate = 20
+        faults = [{ kind = "crash", target = "leader", at = "2s" }]
+        expect.thresholds = [{ metric = "longest-unavailability", max = "200ms" }]
+    """
+    run = simulate(experiment, 1, overrides)
+
+    assert run.verdict == verdict, run.why
+    assert ('Set workload.timeout = "0.2s"' in run.why) == (verdict == "unknown")

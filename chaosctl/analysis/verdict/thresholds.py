@@ -4,11 +4,12 @@ A threshold selects one value of a metric by phase, side, region, operation (`f`
 
     { metric = "availability", phase = "faults", side = "majority", min = 0.9 }
 
-Its result is unknown in three cases:
+Its result is unknown in four cases:
 
 - The selection matches no value of the run, or several.
 - The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
   So a latency whose percentile has timed out misses any `max` up to the timeout, and leaves a higher one unknown.
+- The metric has a `doubt` about a `max` that it meets, because a default has decided that.
 - A busy machine disturbed the run by enough to explain the margin between value and threshold (see `margins.py`).
 """
 
@@ -39,6 +40,10 @@ def judge_thresholds(
         if judged.result == Verdict.FAIL:
             [measured] = _select_type(threshold, _select_slice(threshold, metrics))
             judged.evidence = explain_missed(judged, slice_of(measured), recording)
+        elif judged.result == Verdict.PASS and (doubt := getattr(load(threshold.metric), "doubt", None)):
+            [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+            if why := doubt(recording, slice_of(measured), threshold.max):
+                judged.result, judged.why = Verdict.UNKNOWN, why
         if disturbance and _machine_may_explain(threshold, judged, metrics, recording):
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
             judged.result = Verdict.UNKNOWN

@@ -585,7 +585,8 @@ class EventualOptions(Options, frozen=True):
     read_repair: bool = True
     """A read updates old replicas."""
     handoff: bool = True
-    """A node keeps writes for a silent replica and sends them later."""
+    """A node keeps writes for a silent replica and sends them later. Such a hint counts towards `w` in place of the
+    replica, which is called a sloppy quorum."""
     handoff_interval: Interval = 0.1
     """Time between the attempts to hand such writes to their replica."""
     replica_timeout: Timeout = 0.15

@@ -42,6 +42,7 @@ from chaosctl.node.pattern import (
     Variants,
 )
 from chaosctl.node.role import LockTimeout, Role, Transaction
+from chaosctl.node.scheduler import Signal
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
     AccountOptions,
@@ -396,6 +397,7 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def start(self) -> None:
         """Continue with every message on disk."""
+        self.signs_of_life: dict[str, Signal] = {}  # By node. Its next message sets the signal.
         for stored in self.store.scan("message/", StoredMessage).values():
             if stored.is_half:
                 self.spawn(self.check_until_decided, stored.gid)
@@ -410,6 +412,7 @@ class Broker(Role["MessageTransactionOptions"]):
     async def on_half(self, half: Half) -> None:
         """Step 2: save a half message once, and confirm it when it is on disk."""
         gid = half.gid
+        self.hear(half.src)
         if not self.is_known(gid):
             self.store.put(f"message/{gid}", StoredMessage(gid, half.payloads, half.src))
             self.emit(MessageStored(message=gid), durable=True)
@@ -429,10 +432,10 @@ class Broker(Role["MessageTransactionOptions"]):
     async def check_until_decided(self, gid: str) -> None:
         """Step 5: ask the producer for the outcome, for as long as the message is half."""
         await self.sleep(self.options.check_after)
-        backoff = Backoff(self)
+        backoff, sign_of_life = Backoff(self), None
         while (stored := self.stored(gid)) and stored.is_half:
             await self.check(gid, stored.producer)
-            await backoff.sleep()
+            sign_of_life = await self.wait_for_next_try(backoff, stored.producer, sign_of_life)
 
     async def check(self, gid: str, producer: str) -> None:
         """Ask the producer once."""
@@ -454,7 +457,7 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def deliver_until_answered(self, gid: str, failures: int) -> None:
         """Step 6: send each consumer its part, until all have consumed it, or one more failure is counted."""
-        backoff = Backoff(self)
+        backoff, sign_of_life = Backoff(self), None
         is_repeated = failures > 0
         while (stored := self.stored(gid)) and stored.failures == failures:
             assert not stored.is_half, "only a committed message is delivered"
@@ -463,7 +466,26 @@ class Broker(Role["MessageTransactionOptions"]):
                     self.emit(Redelivered(message=gid, nth=failures))
                 await self.send(self.consumer_of(payload), Deliver(payload=payload, failures=failures))
             is_repeated = True
-            await backoff.sleep()
+            sign_of_life = await self.wait_for_next_try(backoff, self.consumer_of(stored.payloads[0]), sign_of_life)
+
+    async def wait_for_next_try(self, backoff: Backoff, node: str, sign_of_life: Signal | None) -> Signal | None:
+        """Back off. Return the signal that tells the next call whether the node was heard during this wait.
+
+        A node that was silent for a whole wait is away, and not overloaded. So its next message ends the backoff.
+        """
+        wait = backoff.next_wait()
+        if sign_of_life is not None and not sign_of_life.is_set():
+            with self.timeout(wait):
+                await sign_of_life.wait()
+            return sign_of_life
+        sign_of_life = self.signs_of_life.setdefault(node, self.signal()) if wait > self.options.retry else None
+        await self.sleep(wait)
+        return sign_of_life
+
+    def hear(self, node: str) -> None:
+        """Note that a message of this node has arrived."""
+        if sign_of_life := self.signs_of_life.pop(node, None):
+            sign_of_life.set()
 
     def consumer_of(self, payload: Payload) -> str:
         """Return the node that consumes this part."""
@@ -471,6 +493,7 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def on_consumed(self, consumed: Consumed) -> None:
         """Remove the part that a consumer has. When all are consumed, the message is done."""
+        self.hear(consumed.src)
         # A confirmation may arrive after the message has become a dead letter.
         for table in ("message", "dead"):
             stored: StoredMessage | None = self.store.get(f"{table}/{consumed.gid}", StoredMessage)

@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from chaosctl.support.units import NS_PER_MS
-from tests.patterns.runs import sent_messages, with_faults
+from tests.patterns.runs import sent_messages, transfer, with_faults, with_script
 
 RETRY_MS = 100  # The default time between the first two deliveries.
 SLOW_SYNC_MS = 200
@@ -92,3 +92,15 @@ def test_many_tries_of_a_refused_message_are_not_blamed_as_a_stuck_broker(simula
 
     assert not run.violated
     assert [letter["tries"] for letter in run.events("dead_lettered")] == [16]
+
+
+def test_the_broker_delivers_at_once_when_it_hears_from_a_consumer_that_was_away(simulate):
+    crash = with_faults({"kind": "crash", "target": "n3", "at": "100ms", "restart_after": "3s"})
+    script = with_script(transfer(1) | {"node": "n2"}, transfer(1, "a1", "a0", at="3110ms") | {"node": "n3"})
+    run = simulate(
+        "message-transaction/poison",
+        overrides=[crash, script, "system.options.limit=0", "duration=4s", "expect.thresholds=[]"],
+    )
+
+    assert 3110 < max(send_times(run, "deliver_parcel")) / NS_PER_MS < 3120
+    assert len(run.events("message_done")) == 2
