@@ -1,10 +1,10 @@
 """Broken variants: common bugs in two-phase commit; each overrides one step of one role."""
 
+from chaosctl.node.backoff import Backoff
 from chaosctl.node.role import Role
 from chaosctl.patterns.transactions.events import Outcome
 from chaosctl.patterns.transactions.two_phase_commit import (
     Commit,
-    Recover,
     ResourceManager,
     Transaction,
     TransactionManager,
@@ -49,11 +49,9 @@ class NeverAsks(ResourceManager):
 
     violates = "nothing-in-doubt"
 
-    async def on_recover(self, recover: Recover) -> None:
-        """Ask nothing."""
-
-    async def resolve(self, gid: str) -> None:
-        """Do nothing."""
+    async def inquire(self, gid: str, backoff: Backoff) -> None:  # noqa: ARG002 (the bug)
+        """Only wait."""
+        await backoff.sleep()
 
 
 BROKEN: dict[str, type[Role]] = {

@@ -220,7 +220,9 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
 
     victim = _first_thread(scene.aimed_at) if scene.faults else _thread_with_a_loss(scene, workload)
     threads = [*scene.threads, *_evidence_threads(scene), *([] if victim is None else [victim])]
-    threads += [event.thread for event in scene.milestone_events if event.thread is not None]
+    # A second operation adds nothing if the victim reaches the same milestone.
+    reached = {event.name for event in scene.events if victim is not None and event.thread == victim}
+    threads += [each.thread for each in scene.milestone_events if each.thread is not None and each.name not in reached]
     chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
     if not is_scripted(recording):
         chosen += _telling_calls(recording, scene, early, victim)
