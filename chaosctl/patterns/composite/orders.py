@@ -21,7 +21,7 @@ D. Pritchett, "BASE: An ACID Alternative" (2008). Messages may be lost, late, do
 back from a crash with what it synced. Clocks may run a tenth too fast or too slow.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from itertools import islice
 from typing import Annotated, Literal, NamedTuple
 
@@ -33,6 +33,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Options, Pattern, Retry, Timeout
 from chaosctl.node.role import Role
+from chaosctl.node.scheduler import Lock
 
 # Messages: what customers ask, what the parts tell each other, and what audits ask.
 
@@ -346,6 +347,14 @@ MAX_SHARED_ORDERS = 500
 """Orders in one `Share`. Without a bound, the messages to a storefront that is down would grow for ever."""
 
 
+MAX_OPEN_REQUESTS = 50
+"""How many orders a storefront has under way at one node.
+
+It accepts orders faster than the other parts can fill them. After a spike, thousands would be sending their requests
+again, and would keep the queues longer than even the longest wait of a backoff.
+"""
+
+
 class Timestamp(NamedTuple):
     """A moment at a storefront: its clock in seconds, which may be set back, and a count, which only grows."""
 
@@ -372,6 +381,7 @@ class Storefront(Role["OrdersOptions"]):
         """Restart with the orders that were synced, and continue those of this storefront that are pending."""
         saved = self.store.scan("order/", Order)
         self.orders: dict[int, Order] = {int(key.removeprefix("order/")): order for key, order in saved.items()}
+        self.lanes = {node: deque(self.lock() for _ in range(MAX_OPEN_REQUESTS)) for node in self.nodes}
         self.levels: dict[str, CachedLevels] = {}  # By stock.
         self.refresh_count = 0  # How often the stocks were asked for their levels.
         # The orders that each other storefront has not confirmed yet, by number.
@@ -430,7 +440,8 @@ class Storefront(Role["OrdersOptions"]):
         if not order.asked:
             till = self.random.choice(self.placement["till"])
             order = await self.advance(number, replace(order, asked=till))
-        await self.charge(number, order)
+        async with self.next_lane(order.asked):
+            await self.charge(number, order)
         await self.settle(number, "filled")
 
     async def find_unit(self, number: int, order: Order) -> Order:
@@ -441,11 +452,18 @@ class Storefront(Role["OrdersOptions"]):
                 if stock is None:
                     break
                 order = await self.advance(number, replace(order, asked=stock))
-            if await self.reserve(number, order):
+            async with self.next_lane(order.asked):
+                is_sold = await self.reserve(number, order)
+            if is_sold:
                 order = await self.advance(number, replace(order, asked="", sold=True))
             else:
                 order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
         return order
+
+    def next_lane(self, node: str) -> Lock:
+        """Return the lock that an order holds until this node has answered it. Orders take the locks in turn."""
+        self.lanes[node].rotate()
+        return self.lanes[node][0]
 
     def choose_stock(self, order: Order) -> str | None:
         """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately.
