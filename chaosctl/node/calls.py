@@ -60,7 +60,7 @@ class RoleCalls:
         point = Point.of_message(self._role, "send", type(body))
         if node.points.count(point.pre):
             await node.points.act(point.pre)
-        node.transmit(node.encoder.encode_request(dest, body, node.encoder.next_id()))
+        node.transmit(node.encoder.encode_request(dest, body, self._id_for_send(body)))
         if node.points.count(point.post):
             await node.points.act(point.post)
 
@@ -117,6 +117,9 @@ class RoleCalls:
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         self._node.spawn(task)
+
+    def _id_for_send(self, body: Message) -> int:  # noqa: ARG002 - for the model checker, which leaves most IDs out.
+        return self._node.encoder.next_id()
 
     async def _exchange(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> Message:
         """Send a request and return whatever answers it. Raises RpcError when the timer expires."""

@@ -38,10 +38,10 @@ def judge_thresholds(
     disturbance = describe_disturbance(recording)
     for threshold, judged in zip(thresholds, results, strict=True):
         if judged.result == Verdict.FAIL:
-            [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+            [measured] = _select(threshold, metrics)
             judged.evidence = explain_missed(judged, slice_of(measured), recording)
         elif judged.result == Verdict.PASS and (doubt := getattr(load(threshold.metric), "doubt", None)):
-            [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+            [measured] = _select(threshold, metrics)
             if why := doubt(recording, slice_of(measured), threshold.max):
                 judged.result, judged.why = Verdict.UNKNOWN, why
         if disturbance and _machine_may_explain(threshold, judged, metrics, recording):
@@ -68,7 +68,7 @@ def _machine_may_explain(
     if threshold.metric not in METRICS:
         return True  # We cannot know what a delay does to the user's own metric.
 
-    [measured] = _select_type(threshold, _select_slice(threshold, metrics))
+    [measured] = _select(threshold, metrics)
     low, high = idle_range(metric, measured, recording)
     is_always_met = minimum <= low and high <= maximum
     is_always_missed = high < minimum or maximum < low
@@ -89,7 +89,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
         max=threshold.max,
     )
 
-    selected = _select_type(threshold, _select_slice(threshold, metrics))
+    selected = _select(threshold, metrics)
     if len(selected) > 1:
         judged.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
         return judged
@@ -114,6 +114,11 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
     judged.result, why = _compare(threshold, judged.value, unit)
     judged.why = f">= {why}" if judged.is_lower_bound else why
     return judged
+
+
+def _select(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:
+    """Return the values that a threshold is about. It can be judged only if there is exactly one."""
+    return _select_type(threshold, _select_slice(threshold, metrics))
 
 
 def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:

@@ -23,7 +23,7 @@ from chaosctl.node.event import Event, fields_of
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Message, Request
 from chaosctl.node.node import Node
-from chaosctl.node.points import EVERY_PASS, EVERY_POINT, Point
+from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.node.scheduler import TaskFunction
 from chaosctl.node.seeds import random_stream
 from chaosctl.node.stepper import Stepper, Timer
@@ -273,14 +273,10 @@ class ModelCalls(RoleCalls):
         self._machine.has_read_clock = True
         return super().now()
 
-    async def send(self, dest: str, body: Message) -> None:
-        node = self._node
-        point = Point.of_message(self._role, "send", type(body))
-        await node.points.reach(point.pre)
+    def _id_for_send(self, body: Message) -> int:
         # A node filters the duplicates of a `Request` by its ID, unless it is forwarded under that of its client.
         needs_id = isinstance(body, Request) and not (body.client or body.src)
-        node.transmit(node.encoder.encode_request(dest, body, node.encoder.next_id() if needs_id else 0))
-        await node.points.reach(point.post)
+        return super()._id_for_send(body) if needs_id else 0
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
         node = self._node
