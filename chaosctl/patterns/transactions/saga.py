@@ -329,7 +329,8 @@ class SagaOptions(AccountOptions, frozen=True):
     limit.
     """
     retry: Retry = 0.05
-    """Time until an unanswered step or compensation is sent again."""
+    """Time until an unanswered step or compensation is sent again. Together with `tries`, it decides how long the
+    orchestrator waits for a step."""
     tries: int = 3
     """Attempts until a step before the last one is given up. After a crash, there is no maximum."""
     lock_timeout: Timeout = 0.5

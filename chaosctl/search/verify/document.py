@@ -198,7 +198,7 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield "Only one value of each random draw was tried, so a bug that needs another may be missed."
     if search.model.reads_clock:
         yield "A node's clock moved only when one of its timers fired. Clocks that drift or jump were not tried."
-    yield "Stalls were not tried, so no other handler ran while one sent a message or began a transaction."
+    yield "Stalls were not tried, so no handler was interrupted at a send, or at the start of a transaction."
     if scope.pattern.invariants:
         yield WHAT_INVARIANTS_MISS
     if scope.table.lost:
@@ -217,11 +217,11 @@ def _held_fixed(search: Verification) -> Iterator[str]:
     if any(start.after.is_syncing for start in starts):
         yield "No sync during a node's first start was slow or cut off by a crash."
     yield "Handlers of one node that were ready at the same moment ran in only one order."
-    yield "A set of strings had only the order of this process, although PYTHONHASHSEED changes it."
+    yield "Sets of strings were tried in only one order, because PYTHONHASHSEED fixes that order for each process."
     yield "If a client got several answers to one request, it took the first."
     yield "No disk lost what it had synced, and no operator stepped in."
     if scope.plan.experiment.faults or scope.plan.experiment.expect.thresholds:
-        yield "The faults and thresholds of the file played no part in these bounds, whose steps the search chose."
+        yield "The faults and thresholds of the file did not apply within these bounds, as the search chose each step."
 
 
 def _held_fixed_by_order(scope: Scope) -> Iterator[str]:

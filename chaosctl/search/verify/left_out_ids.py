@@ -29,8 +29,9 @@ def _refuse_use(*_operands: object) -> NoReturn:
     while frame.f_back and frame.f_globals["__name__"].startswith("chaosctl.node."):
         frame = frame.f_back
     raise IdUsed(
-        f"{frame.f_code.co_qualname} (line {frame.f_lineno}) uses the msg_id or in_reply_to of a node's message, "
-        "which the search leaves out. Give the message a number of its own, in a field."
+        f"{frame.f_code.co_qualname} (line {frame.f_lineno}) uses the msg_id or in_reply_to of a node's message. "
+        "The search leaves these IDs out, because each resend would otherwise be a new state. "
+        "Number your messages in a field of their own."
     )
 
 
