@@ -374,7 +374,8 @@ class _Server:
         """Yield the rows that differ since `begin`. They are paired by key, because an update may change their part."""
         old = _rows_by_key(self.parts_before)
         new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
-        for table, key in sorted(old.keys() | new.keys()):
+        # With the shorter key first, 9 comes before 10. So rows with serial keys stay in the order of their inserts.
+        for table, key in sorted(old.keys() | new.keys(), key=lambda each: (each[0], len(each[1]), each[1])):
             if old[table, key] != new[table, key]:
                 columns = self.layouts[table].columns
                 for pair in zip_longest(old[table, key], new[table, key]):

@@ -101,7 +101,7 @@ class Harness:
     def __post_init__(self) -> None:
         self._clock = self.client.clock
         experiment = self.application.experiment
-        self.reference = ReferenceBehavior(WarmUp(), experiment.expect.ignore)
+        self.reference = ReferenceBehavior(WarmUp(), experiment.expect.ignore, experiment.expect.matters)
         self.backlog = Backlog(self.application.queries, is_declared=bool(experiment.expect.pending))
         self.branches = Branches(self.application, self.client, self.reference.warm_up)
         self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]

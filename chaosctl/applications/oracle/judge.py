@@ -11,10 +11,14 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.oracle.rules.anomalies import Anomaly
-from chaosctl.applications.oracle.rules.bookkeeping import find_extra_tables, find_other_values
+from chaosctl.applications.oracle.rules.bookkeeping import (
+    find_error_path_tables,
+    find_extra_log_rows,
+    find_other_values,
+)
 from chaosctl.applications.oracle.rules.diagnosis import diagnose
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES, find_anomalies, tests_data
+from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING, find_anomalies, tests_data
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
@@ -37,7 +41,7 @@ class Judgement(NamedTuple):
     symptoms: list[Symptom]
     remarks: list[str]
     ending: TrialEnding = ""
-    """Empty if its changes were not compared. Only the user can tell whether an "unclear" one is undone."""
+    """Empty if its changes were not compared. Only the user can tell how an "unclear" one has ended."""
     half_done: HalfDone | None = None
     """For a trial that has ended well: what the client's retry had to repair."""
 
@@ -54,10 +58,10 @@ class JudgedRun(NamedTuple):
     judgements: list[Judgement]
 
 
-def judge_trials(recording: Recording, ignore: Sequence[str]) -> JudgedRun:
-    """Return the verdict on each trial of a recording. `ignore` is that of `[expect]`."""
+def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[str] = ()) -> JudgedRun:
+    """Return the verdict on each trial of a recording. `ignore` and `matters` are those of `[expect]`."""
     warm_ups = events_of(recording, WarmedUp)
-    reference = ReferenceBehavior(warm_ups[-1].warm_up if warm_ups else WarmUp(), ignore)
+    reference = ReferenceBehavior(warm_ups[-1].warm_up if warm_ups else WarmUp(), ignore, matters)
     reference.runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     reference.restarts = {event.service: event.changes for event in events_of(recording, RestartObserved)}
     reference.trials = [event.trial for event in events_of(recording, TrialEnded)]
@@ -66,41 +70,65 @@ def judge_trials(recording: Recording, ignore: Sequence[str]) -> JudgedRun:
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     analysis, symptoms = find_symptoms(trial, reference)
-    in_question = [column for symptom in symptoms for column in symptom.columns]
-    symptoms = [_with_extra_tables(symptom, analysis, in_question) for symptom in symptoms]
     ending = _ending(analysis)
+    if ending in ("done", "undone") and any(symptom.kind == "bookkeeping" for symptom in symptoms):
+        ending = "unclear"
     if symptoms or trial.not_injected_reason:
         return Judgement(trial, symptoms, remarks=[], ending=ending)
     remarks = list(_remarks(analysis))
     return Judgement(trial, symptoms, remarks, ending, half_done=half_done_before_retry(analysis))
 
 
-def find_symptoms(trial: Trial, reference: ReferenceBehavior) -> tuple[TrialAnalysis, list[Symptom]]:
+def find_symptoms(
+    trial: Trial, reference: ReferenceBehavior, *, asks_about_logs: bool = True
+) -> tuple[TrialAnalysis, list[Symptom]]:
     """Return the analysis of a trial, and all that is wrong: first what is proven, and last the questions.
 
-    If the user is asked about some columns, the analysis and all other symptoms leave them out.
+    If the user is asked about some tables or columns, the analysis and all other symptoms leave them out.
     """
-    analysis, symptoms = TrialAnalysis(trial, reference), []
-    if tests_data(trial) and not trial.in_doubt and (other_values := find_other_values(analysis)):
-        question = symptom_of(diagnose(Anomaly(OTHER_VALUES, rows=other_values.rows), analysis), analysis)
-        symptoms.append(replace(question, columns=other_values.columns))
-        analysis = other_values.rest
+    analysis, questions = TrialAnalysis(trial, reference), []
+    answered: set[str] = set()  # The tables with a difference about which `expect.matters` has spared the question.
+    if asks_about_logs and (extra := find_extra_log_rows(analysis)):
+        answered.update(table for table in extra.tables if reference.matters(table))
+        if tables := [table for table in extra.tables if table not in answered]:
+            rows = extra.diff.mismatch.within(tables)
+            anomaly = Anomaly(BOOKKEEPING, rows=rows, ending=extra.diff.ending, expected=extra.diff.expected)
+            questions.append(replace(_symptom(anomaly, analysis), extra_tables=tables))
+            analysis = analysis.ignoring(tables)
+    if other_values := find_other_values(analysis):
+        answered.update(column.table for column in other_values.columns if reference.matters(*column))
+        if columns := [str(column) for column in other_values.columns if not reference.matters(*column)]:
+            questions.append(replace(_symptom(Anomaly(BOOKKEEPING, rows=other_values.rows), analysis), columns=columns))
+            analysis = analysis.ignoring(columns)
+
+    symptoms = []
     for anomaly in find_anomalies(analysis):
-        symptom = symptom_of(diagnose(anomaly, analysis), analysis)
-        if not _follows_from_being_stuck(symptom, analysis.trial):
+        symptom = _symptom(anomaly, analysis)
+        if symptom.is_question and symptom.differences:
+            symptom = _with_answers(symptom, analysis, answered)
+        elif not (symptom.doubt or symptom.differences):  # The finding stands alone, so it must show those rows.
+            lines = [line.sentence.format(each.compared_with) for each in questions for line in each.differences[:1]]
+            symptom = replace(symptom, details=[*lines, *symptom.details])
+        if not _follows_from_being_stuck(symptom, trial):
             symptoms.append(symptom)
-    return analysis, sorted(symptoms, key=lambda symptom: (bool(symptom.doubt), symptom.is_question))
+    symptoms = [*questions, *symptoms]
+    return analysis, sorted(symptoms, key=lambda each: (bool(each.doubt), each.is_question, not each.names))
 
 
-def _with_extra_tables(symptom: Symptom, analysis: TrialAnalysis, in_question: list[str]) -> Symptom:
-    is_about_own_rows = symptom.kind in ("race", "doubled", "lost", "half done", "not undone", "extra", "instead")
-    if symptom.kind == "undone":  # A log's entry about a retry looks a little like an abort.
+def _symptom(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
+    return symptom_of(diagnose(anomaly, analysis), analysis)
+
+
+def _with_answers(question: Symptom, analysis: TrialAnalysis, answered: set[str]) -> Symptom:
+    """Return a question about rows with the tables that `ignore` could name, or as a finding if one of them matters."""
+    is_about_extra_rows = question.kind in ("extra", "instead")
+    if question.kind == "undone":  # A log's entry about a retry looks a little like an abort.
         abort = analysis.diffs[0].abort
-        is_about_own_rows = not (abort and (abort.is_evident or abort.new_statuses))
-    if not (is_about_own_rows and symptom.differences):
-        return symptom
-    tables, columns = find_extra_tables(analysis)
-    return replace(symptom, extra_tables=tables, columns=in_question + columns) if tables else symptom
+        is_about_extra_rows = not (abort and (abort.is_evident or abort.new_statuses))
+    tables = find_error_path_tables(analysis) if is_about_extra_rows else []
+    if any(map(analysis.reference.matters, tables)) or not answered.isdisjoint(question.subjects):
+        return replace(question, doubt="", is_question=False)
+    return replace(question, extra_tables=tables)
 
 
 def _follows_from_being_stuck(symptom: Symptom, trial: Trial) -> bool:

@@ -61,8 +61,10 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[T
 def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
 def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
     """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
-    analysis, symptoms = find_symptoms(trial, reference)
-    awaited = next((each for each in symptoms if each.kind != "other values"), None)  # Such rows are finished.
+    # Extra rows get the wait of a bug, because the user may answer later that they matter. Rows with other values in
+    # question are finished, and need none.
+    analysis, symptoms = find_symptoms(trial, reference, asks_about_logs=not may_wait)
+    awaited = next((each for each in symptoms if not each.columns), None)
     if may_wait and (wait := _reason_to_wait(analysis, awaited)):
         return wait
 

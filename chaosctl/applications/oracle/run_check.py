@@ -5,13 +5,13 @@ It passes if no trial has a symptom (`judge.py`), and the trials have really tes
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES
+from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
-from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, ignore_line, suspect_of
+from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
@@ -26,33 +26,34 @@ class Changes:
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        reference, judgements = judge_trials(recording, recording.info.ignored_changes)
+        info = recording.info
+        reference, judgements = judge_trials(recording, info.ignored_changes, info.mattering_changes)
         suspects = []
         for judgement in judgements:
             for symptom in judgement.symptoms:
                 suspect = suspect_of(judgement.trial, symptom, reference.warm_up)
                 # The regression test of an accepted finding still fails. But a question needs its answer only once.
-                is_answered = symptom.is_question and suspect.key.accepted_as(recording.info.accepted_findings)
+                is_answered = symptom.is_question and suspect.key.accepted_as(info.accepted_findings)
                 if not is_answered:
                     suspects.append(suspect)
         if suspects:
-            return _report(suspects, recording.info.ignored_changes)
+            return _report(suspects, info)
         return _pass_if_tested(reference)
 
 
-def _report(suspects: list[Suspect], ignored: tuple[str, ...]) -> CheckResult:
+def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     """Return the result for the first suspect that is proven, or else for the first of all."""
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
-    line = ignore_line([*ignored, *symptom.extra_tables, *symptom.columns])
-    if symptom.asks_about_bookkeeping:
-        answer = f"If yes, set in [expect]: {line}"  # Also as evidence, because a long reason is truncated.
-        return untested(f"{symptom.title} {OTHER_VALUES.question} {answer}", Evidence(answer), *evidence)
-    if symptom.extra_tables:
-        evidence.append(Evidence(f"If this is only bookkeeping, such as an audit log, set in [expect]: {line}"))
+    if symptom.names:
+        names = [name for each in suspects for name in each.symptom.names]
+        # The answers are evidence too, because a long reason is truncated.
+        yes = f"If yes, set in [expect]: {answer_line('ignore', [*info.ignored_changes, *names])}"
+        no = f"If no, set in [expect]: {answer_line('matters', [*info.mattering_changes, *names])}"
+        return untested(f"{symptom.title} {BOOKKEEPING.question} {yes}", Evidence(yes), Evidence(no), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.

@@ -118,7 +118,8 @@ class Finding(msgspec.Struct, kw_only=True):
     question: str = ""
     """What the user must decide, if the recording cannot tell. Those keys answer it with a yes."""
     ignore: list[str] = []
-    """The value of `expect.ignore` that settles it, if its columns or its extra rows are only bookkeeping."""
+    matters: list[str] = []
+    """The two answers to the question about bookkeeping: `expect.ignore` for yes, and `expect.matters` for no."""
     requests: list[str]
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""

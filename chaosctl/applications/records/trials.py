@@ -96,6 +96,11 @@ class Change(Record, kw_only=True):
     def has_only_traits(self) -> bool:
         return self.verb == "changed" and not self.cells
 
+    @property
+    def is_only_inserted(self) -> bool:
+        """Whether it is a new row of a table, and was not seen to change afterwards."""
+        return (self.store, self.verb) == ("table", "new") and not self.passed
+
     def step_at(self, path: str) -> float:
         """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""
         old, new = self.cells.get(path, (None, None))

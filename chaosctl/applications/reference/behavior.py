@@ -6,6 +6,7 @@ Only a healthy application is a valid reference. So if a reference run differs a
 programs and begins a new *series* of runs. A value counts as varying only if it varies within one series.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
@@ -18,6 +19,10 @@ from msgspec.structs import replace
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.comparison import Comparison, Kind, Series, kind_of, kinds_of
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
+from chaosctl.services.experiment.application_model import covers
+
+_REWRITTEN_TABLE = re.compile(r"\b(?:UPDATE|DELETE|REPLACE|MERGE|TRUNCATE) ([^\s,;)]+)")
+"""In the label of a message."""
 
 
 class LeftOut(StrEnum):
@@ -62,7 +67,7 @@ def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
 class ReferenceBehavior:
     """All that is known about one instance of the application. The runner adds to it between trials."""
 
-    def __init__(self, warm_up: WarmUp, ignore: Sequence[str] = ()) -> None:
+    def __init__(self, warm_up: WarmUp, ignore: Sequence[str] = (), matters: Sequence[str] = ()) -> None:
         self.warm_up = warm_up
         self.runs: list[ReferenceRun] = []
         self.trials: list[Trial] = []
@@ -70,6 +75,7 @@ class ReferenceBehavior:
         self.restarts: dict[str, list[Change]] = {}
         """What each program writes when it starts."""
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
+        self._matters = [each.replace("[]", "") for each in matters]
         self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}
         self._views: dict[tuple[str, ...], ReferenceBehavior] = {}
 
@@ -119,11 +125,22 @@ class ReferenceBehavior:
             self._scopes[names] = version, scope
         return scope
 
-    # What `expect.ignore` leaves out.
+    def is_append_only(self, table: str) -> bool:
+        """Return whether the programs only insert into a table, and never read it, as with a log or a ledger."""
+        used = set(self.warm_up.polled)
+        for request in self.warm_up.requests:
+            for message in (*request.messages, *request.messages_if_first):
+                used.update(message.reads, _REWRITTEN_TABLE.findall(message.label))
+        rows = [change for run in self.runs for change in run.changes if change.table == table]
+        return all(row.is_only_inserted for row in rows) and not is_among(table, used)
+
+    # What `expect.ignore` leaves out, and what `expect.matters` insists on.
 
     def ignoring(self, names: Sequence[str]) -> "ReferenceBehavior":
         """Return the same records, as they are seen if `expect.ignore` has these names too."""
-        view = self._views.setdefault(tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names]))
+        view = self._views.setdefault(
+            tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names], self._matters)
+        )
         view.warm_up, view.runs, view.trials, view.restarts = self.warm_up, self.runs, self.trials, self.restarts
         return view
 
@@ -133,7 +150,13 @@ class ReferenceBehavior:
         if name.endswith(ENTRIES):  # This cell mixes all paths of its column, so one ignored path spoils it.
             column = name.removesuffix(ENTRIES)
             return self.is_ignored(column) or self._has_ignored_path(column)
-        return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*") for pattern in self._ignore)
+        return any(covers(pattern, name) for pattern in self._ignore)
+
+    def matters(self, table: str, path: str = "") -> bool:
+        """Return whether `expect.matters` names a table, or else the `path` in it or a column that contains that."""
+        parts = path.replace("[]", "").split(".")
+        names = [".".join([table, *parts[:length]]) for length in range(1, len(parts) + 1)] if path else [table]
+        return any(fnmatchcase(name, pattern) for name in names for pattern in self._matters)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes without ignored tables and cells, and without the updates that are then empty."""

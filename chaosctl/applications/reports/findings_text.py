@@ -22,7 +22,7 @@ from pathlib import Path
 from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.applications.oracle.verdict.causes import accept_line, ignore_line
+from chaosctl.applications.oracle.verdict.causes import accept_line, answer_line
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, LoggedTrace
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.commands import rerun_command
@@ -130,6 +130,8 @@ def explanation(finding: Finding) -> Iterator[str]:
         yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
     if finding.question:
         yield f"Question: {finding.question} If not, this is a bug. After your answer, run `chaosctl check`."
+    if len(finding.matters) > 1:
+        yield "If the answers differ, keep each name in only one of the two lines."
 
 
 def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
@@ -137,8 +139,8 @@ def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     if finding.file:
         yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
     if finding.ignore:
-        condition = "If yes" if finding.question else "If this is only bookkeeping, such as an audit log"
-        yield f"{condition}, set in [expect]", ignore_line(finding.ignore)
+        yield "If yes, set in [expect]", answer_line("ignore", finding.ignore)
+        yield "If no, set in [expect]", answer_line("matters", finding.matters)
     heading = "Or add to [expect.accept]"
     if finding.question:
         condition = "To allow the extra rows and still compare their table" if finding.ignore else "If yes"

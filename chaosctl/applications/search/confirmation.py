@@ -3,7 +3,12 @@
 A *suspect* is a trial that went wrong. Its instance has seen many other faults, and one of those may be the real cause.
 So one suspect of each cause runs again on an instance that does nothing else, as its regression test would.
 No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
+
+A question about bookkeeping is repeated too, so that the answer `expect.matters` needs no new search. That happens
+after the plan, because a question decides nothing yet, and a few trials may then cover all names in question.
 """
+
+from collections import Counter
 
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.verdict.causes import group_by_cause
@@ -11,6 +16,7 @@ from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.search.instance import Try
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.schedule import Schedule
+from chaosctl.applications.search.worker import TrialResult
 
 TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
@@ -31,9 +37,9 @@ class Confirmation:
         self._schedule = schedule
         self._record = record
 
-    def confirmed_trials(self) -> dict[str, PlannedTrial]:
-        """Return the trials that went wrong again, by name."""
-        return {trial.name: trial for trial, done in self._pool.results(repeats=True) if done.suspect}
+    def confirmed_trials(self) -> dict[str, TrialResult]:
+        """Return the repetitions that went wrong again, by name."""
+        return {result.trial.name: result for result in self._pool.results(repeats=True) if result.done.suspect}
 
     def waiting_suspects(self) -> list[str]:
         """Return the name of the next suspect for each cause that is neither confirmed nor given up.
@@ -51,6 +57,17 @@ class Confirmation:
             if untried and all(each.symptom.doubt for each in confirmed):
                 waiting.append(untried[0].name)
         return waiting
+
+    def waiting_questions(self) -> list[str]:
+        """Return the trials that ask about a table or column which no repetition has shown, those with most first."""
+        repeated = self._pool.taken_trials(repeats=True)
+        shown = {name for result in self._pool.results(repeats=True) for name in _names_in_question(result)}
+        short_first = sorted(self._pool.results(), key=lambda result: result.trial.is_long)
+        asked = {result.trial.name: _names_in_question(result) - shown for result in short_first}
+        tries = Counter(name for trial in repeated for name in asked.get(trial, ()))
+        given_up = {name for name, count in tries.items() if count >= MAX_SUSPECTS_PER_CAUSE}
+        waiting = [trial for trial, names in asked.items() if names - given_up and trial not in repeated]
+        return sorted(waiting, key=lambda trial: -len(asked[trial]))
 
     def is_due(self) -> bool:
         """Return whether a suspect is being repeated, or can be."""
@@ -73,6 +90,12 @@ class Confirmation:
         if not self._schedule.basis or self._schedule.is_verdict_due():
             return None
         names = self.waiting_suspects()
+        if not (names or self._schedule.has_trials()):
+            names = self.waiting_questions()
         if not names:
             return None
         return next(trial for trial in self._record.plan if trial.name == names[0])
+
+
+def _names_in_question(result: TrialResult) -> set[str]:
+    return {name for suspect in result.done.suspects for name in suspect.symptom.names}

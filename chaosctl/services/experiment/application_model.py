@@ -5,6 +5,7 @@ so it judges them by what they cause.
 """
 
 from collections.abc import Callable
+from fnmatch import fnmatchcase
 from typing import ClassVar, Literal
 
 from pydantic import Field
@@ -77,6 +78,11 @@ class ApplicationLoad(WorkloadTable):
     regions: ClassVar[list[str]] = []  # type: ignore[misc]  # Each request is sent from beside the node that gets it.
 
 
+def covers(pattern: str, name: str) -> bool:
+    """Return whether a pattern of `expect.ignore` means this table, column or path, or something that contains it."""
+    return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*")
+
+
 class ApplicationExpect(ServiceExpect):
     """The expected result of an application."""
 
@@ -93,6 +99,9 @@ class ApplicationExpect(ServiceExpect):
     """How long after the end of the workload a missing effect counts as lost, even if work is still pending."""
     ignore: list[str] = []
     """Tables, columns and stubs whose changes `explore` should not compare. `*` is a wildcard."""
+    matters: list[str] = []
+    """Tables and columns that are no bookkeeping, so that a difference there fails where `explore` would ask about it.
+    `*` is a wildcard. A table stands for its rows, and not for its columns."""
     accept: dict[str, str] = {}
     """Findings that you accept and questions that you have answered, each with your reason. The report of `explore`
     prints the line to copy."""

@@ -149,6 +149,8 @@ class Run:
     restarts: dict[str, list[Change]] = field(default_factory=dict)
     trials: tuple[Trial, ...] = ()
     ignore: Sequence[str] = ()
+    unread: Sequence[str] = ()
+    """A further request reads all other tables, so that their extra rows are no question."""
     other_events: tuple[tuple[str, dict], ...] = ()
 
     def with_reference_runs(self, requests, changes: Changes, *answers, race=None, first=()) -> "Run":
@@ -173,6 +175,9 @@ class Run:
     def ignoring(self, *patterns) -> "Run":
         return replace(self, ignore=patterns)
 
+    def never_reading(self, *tables) -> "Run":
+        return replace(self, unread=tables)
+
     def fault(self, changes, *answers, fault=RESET, name="", request=PAY, **fields) -> "Run":
         table = table_of(fault, request)
         trial = trial_with(
@@ -191,8 +196,12 @@ class Run:
 
     def recording(self) -> Recording:
         """Return the records as they are read back from JSON."""
+        rows = [row for each in (*self.reference_runs, *self.trials) for row in each.changes if row.store == "table"]
+        reading = message(reads=sorted({row.table for row in rows}.difference(self.unread)))
+        report = KnownRequest(name="GET /report", is_safe=True, messages=[reading])
+        warm_up = msgspec.structs.replace(self.warm_up, requests=[*self.warm_up.requests, report])
         events = [
-            ("warmed_up", {"warm_up": self.warm_up}),
+            ("warmed_up", {"warm_up": warm_up}),
             *(("reference_run_ended", {"reference_run": reference_run}) for reference_run in self.reference_runs),
             *(("restart_observed", {"service": name, "changes": rows}) for name, rows in self.restarts.items()),
             *(("trial_ended", {"trial": trial}) for trial in self.trials),

@@ -42,7 +42,7 @@ CAUSES = {
     # designs/designs.py has one bug. All else is a question.
     "designs": {
         "POST /forgotten/*, not undone: ledger": 1,
-        "other values: jobs.error, jobs.meta.waits, jobs.tries, jobs.worker": 1,
+        "bookkeeping: jobs.error, jobs.meta.waits, jobs.tries, jobs.worker": 1,
         "differs: session:{id}": 1,
         "differs: hits:{id}": 1,
     }
@@ -69,11 +69,14 @@ CAUSES = {
     "half-message-bug": {"POST /topups, not undone: accounts, outcomes": 2},  # A check-back is faster than the commit.
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
 
+MATTERS = {"crm-bug": ["auditlog"], "designs": ["ledger"], "refund-and-goods-bug": ["refunds"]}
+"""The bugs that are only a question until `expect.matters` has these names."""
 
-def judged_instances(name, ignore=()):
+
+def judged_instances(name, ignore=(), matters=()):
     empty = RecordingBuilder().call("pay", 0, 1).recording()
     instances = groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node)
-    return [judge_trials(replace(empty, events=list(events)), ignore) for _instance, events in instances]
+    return [judge_trials(replace(empty, events=list(events)), ignore, matters) for _instance, events in instances]
 
 
 def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passes():
@@ -83,15 +86,34 @@ def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passe
     assert not judged_instances("counted-retry", question.columns)[0].judgements[0].symptoms
 
 
+def suspects_in(name, **answers):
+    instances = judged_instances(name, **answers)
+    assert sum(len(judgements) for _reference, judgements in instances) >= 5
+    return [
+        suspect_of(each.trial, symptom, reference.warm_up)
+        for reference, judgements in instances
+        for each in judgements
+        for symptom in each.symptoms
+    ]
+
+
+def verdict_of(suspects):
+    if any(not each.symptom.doubt for each in suspects):
+        return "fail"
+    return "unknown" if suspects else "pass"
+
+
 @pytest.mark.parametrize("name", CAUSES)
 def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
-    suspects, trial_count = [], 0
-    for reference, judgements in judged_instances(name):
-        trial_count += len(judgements)
-        suspects += [
-            suspect_of(each.trial, symptom, reference.warm_up) for each in judgements for symptom in each.symptoms
-        ]
+    suspects = suspects_in(name, matters=MATTERS.get(name, ()))
     found = {str(cause): len(group) for cause, group in group_by_cause(suspects).items()}
-    assert trial_count >= 8
     assert found == CAUSES[name]
     assert list(found)[:1] == list(CAUSES[name])[:1]
+    assert verdict_of(suspects) == ("fail" if CAUSES[name] else "pass")
+
+
+@pytest.mark.parametrize("name", MATTERS)
+def test_a_bug_that_looks_like_bookkeeping_is_a_question_that_names_it(name):
+    suspects = suspects_in(name)
+    assert verdict_of(suspects) == "unknown"
+    assert set(MATTERS[name]) <= {name for each in suspects for name in each.symptom.names}

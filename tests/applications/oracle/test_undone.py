@@ -135,7 +135,7 @@ def test_nothing_is_an_abort_until_the_unfinished_words_are_known():
 def test_a_second_row_with_an_odd_word_is_no_abort():
     usual = [new("payments", source="web")]
     assert saga(usual).fault([*usual, new("payments", source="retry")], ERROR, OK).verdict() != "pass"
-    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "other values?: payments"
+    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "bookkeeping?: payments"
 
 
 def test_the_state_may_be_in_an_old_row_that_a_retry_takes_up_again():

@@ -25,6 +25,8 @@ from tests.applications.oracle.recordings import CRASH, RESET, table_of
 
 PLAN = [PlannedTrial(name=f"t{n}", fault=table_of(CRASH if n % 3 else RESET)) for n in range(20)]
 BUGS = {"t2", "t19"}
+QUESTIONS: dict[str, list[str]] = {}
+"""The tables about which some trials ask."""
 MAX_TURNS = 3000
 
 
@@ -63,16 +65,15 @@ class FakeInstance:
         if step.name == self.cluster.sharing_trial:
             self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
         self.steps += [Finish()] * is_broken
-        return self.listener(Done(suspect=suspect_in(step.name), is_serialized=False, is_broken=is_broken))
+        return self.listener(Done(suspects=suspects_in(step.name), is_serialized=False, is_broken=is_broken))
 
 
-def suspect_in(name):
+def suspects_in(name):
     symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
-    return (
-        Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=cause)
-        if name in BUGS
-        else None
-    )
+    if name in QUESTIONS:
+        symptom = Symptom(kind="bookkeeping", title="More.", doubt="?", is_question=True, extra_tables=QUESTIONS[name])
+    suspect = Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=cause)
+    return [suspect] if name in BUGS or name in QUESTIONS else []
 
 
 class FakeDisk:
@@ -129,7 +130,7 @@ class FakeCluster:
 def _fake_plan(monkeypatch):
     monkeypatch.setattr(selection, "default_plan", lambda *_: list(PLAN))
     monkeypatch.setattr(selection, "thorough_additions", lambda *_: [])
-    monkeypatch.setattr(bookkeeping, "open_suspect", lambda judgement, *_: suspect_in(judgement.trial.name))
+    monkeypatch.setattr(bookkeeping, "open_suspects", lambda judgement, *_: suspects_in(judgement.trial.name))
     monkeypatch.setattr(pool, "TURN_S", 0)
 
 
@@ -167,6 +168,19 @@ def test_a_search_ends_and_counts_each_trial_once(workers, limit):
 
 
 @pytest.mark.parametrize("workers", [1, 3])
+def test_each_name_in_question_is_repeated_once_and_after_the_plan(workers, monkeypatch):
+    monkeypatch.setitem(globals(), "BUGS", set())
+    tables = {"t1": ["audit"], "t3": ["audit"], "t7": ["audit", "payments"], "t9": ["errors"], "t11": ["payments"]}
+    monkeypatch.setitem(globals(), "QUESTIONS", tables)
+    for seed in range(10):
+        cluster, disk = FakeCluster(seed), FakeDisk()
+        cluster.failure_rate, cluster.sharing_trial = 0, ""
+        run_search(cluster, disk, workers=workers)
+        assert dict(counted(cluster, disk, repeats=True)).keys() == {"t7", "t9"}, seed
+        assert [each for each in cluster.log if each in ("trial", "repetition")][-2:] == ["repetition"] * 2, seed
+
+
+@pytest.mark.parametrize("workers", [1, 3])
 def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
     for seed in range(15):
         cluster, disk = FakeCluster(seed), FakeDisk()
@@ -195,9 +209,9 @@ def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers)
 
 @pytest.mark.parametrize(("doubt", "repeated"), [("", ["t2"]), ("It may be late.", ["t2", "t19"])])
 def test_a_cause_is_repeated_again_only_if_a_later_suspect_can_remove_a_doubt(monkeypatch, doubt, repeated):
-    first = suspect_in("t2")
+    [first] = suspects_in("t2")
     suspects = {"t2": replace(first, symptom=replace(first.symptom, doubt=doubt)), "t19": replace(first, name="t19")}
-    monkeypatch.setitem(globals(), "suspect_in", suspects.get)
+    monkeypatch.setitem(globals(), "suspects_in", lambda name: [suspects[name]] if name in suspects else [])
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.failure_rate, cluster.sharing_trial = 0, ""
     run_search(cluster, disk, workers=1)

@@ -24,7 +24,7 @@ SymptomKind = Literal[
     "refused",
     "hangs",
     # Questions.
-    "other values",
+    "bookkeeping",
     "touches others",
     "undone",
     "extra",
@@ -49,6 +49,7 @@ class AnomalyType:
 
         {request}       POST /pay
         {sent}          POST /pay, sent again after an error
+        {gave_up}       it gave up, or after a success: one attempt looks aborted
         {statuses}      500 and 201
         {subjects}      orders, stock
         {difference}    stock.count fell by 2. Without a fault, it falls by 1.

@@ -1,15 +1,18 @@
-"""Would a trial be right if some columns or tables were only bookkeeping?
+"""Would a trial be right if some tables or columns were only bookkeeping?
 
-After a retry, a counter is higher, `last_error` has a text, and a row names another worker. No rule can tell that from
-a wrong price. So the trial is judged a second time, as if `expect.ignore` had these names:
+After a retry, an audit log has one more row, a counter is higher, and a row names another worker. No rule can tell that
+from a second payment or a wrong price. So every kind of trial is judged again, as if `expect.ignore` had these names,
+and if it is right then, the user is asked about them:
 
-    the trial is right without                      result
-    columns of rows that the request has created    a question, after a fault or a long hold
-    tables with extra rows, such as an audit log    still a finding, which prints the line that ignores them
+    tables     that have extra rows, and that the programs only insert into and never read
+    columns    of rows that the request has created
 
-A column is never in question if it shows unfinished work, or if the request also changes it in a shared row.
-A plain race causes no retry, so its differences fail. If its hold has made a call time out, the caller may retry,
-so that race counts as a long hold.
+A column is never in question if it shows unfinished work, or if the request also changes it in a shared row. A plain
+race causes no retry, so there only a text is in question: a number or a time may be a lost update. If its hold has made
+a call time out, the caller may retry, so that race is no plain one.
+
+Nothing here depends on `expect.matters`. So that answer applies to the very difference that was asked about, and cannot
+make another explanation take its place.
 """
 
 import re
@@ -17,6 +20,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
+from chaosctl.applications.oracle.rules.invariants import tests_data
 from chaosctl.applications.oracle.rules.statuses import is_text
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
@@ -29,12 +33,29 @@ MAX_CANDIDATES = 30
 _DERIVED_PART = re.compile(r"(\[\]|\.\*).*|\.length$")
 
 
+class Column(NamedTuple):
+    """A column, or within JSON a field or a whole collection."""
+
+    table: str
+    path: str
+
+    def __str__(self) -> str:
+        return f"{self.table}.{self.path}"
+
+
 class OtherValues(NamedTuple):
     """The columns in question, the rows that differ in them, and the trial as it is judged without them."""
 
-    columns: list[str]
+    columns: list[Column]
     rows: Mismatch
     rest: TrialAnalysis
+
+
+class ExtraRows(NamedTuple):
+    """The tables in question, and the ending beside which they have too many rows."""
+
+    tables: list[str]
+    diff: EndingDiff
 
 
 def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
@@ -42,45 +63,72 @@ def find_other_values(analysis: TrialAnalysis) -> OtherValues | None:
 
     If other tables stay wrong, the columns are returned too, so that the finding names only what is certain.
     """
-    trial = analysis.trial
-    may_cause_retry = trial.has_broken_something or trial.until or trial.hold.timed_out_call
-    if not (may_cause_retry and any(_distance(analysis))):
+    if not any(_distance(analysis)):
         return None
     of_later_run = _paired_rows(analysis.later_diff, analysis) if analysis.later_diff else Mismatch([], [])
     later_columns = _columns_of(of_later_run, analysis)
     found = []
-    for diff in analysis.diffs:
+    for diff in _judged_diffs(analysis):
         rows = _paired_rows(diff, analysis)
         if not later_columns <= _columns_of(rows, analysis):
             rows = rows.plus(of_later_run)
         columns = sorted(_columns_of(rows, analysis))
         if columns:
-            rest = analysis.ignoring(columns)
-            still_wrong = tables_of(rest.diffs[0].wrong.changes)
+            rest = analysis.ignoring([str(column) for column in columns])
+            still_wrong = tables_of(_wrong_rows(rest))
             is_side_issue = diff is analysis.closest and still_wrong.isdisjoint(tables_of(rows.changes))
             if _distance(rest) < _distance(analysis) and (is_side_issue or not still_wrong):
                 found.append(OtherValues(columns, rows, rest))
     return min(found, key=lambda each: (_distance(each.rest), len(each.columns)), default=None)
 
 
-def find_extra_tables(analysis: TrialAnalysis) -> tuple[list[str], list[str]]:
-    """Return the fewest tables with extra rows without which a trial is not wrong, and the columns then in question."""
-    choices = [sorted(_tables_with_more_rows(rows)) for diff in analysis.diffs for rows in (diff.wrong, diff.mismatch)]
-    for tables in sorted(filter(None, choices), key=len):
-        rest = analysis.ignoring(tables)
-        other_values = find_other_values(rest)
-        wrong_count, *_ = distance = _distance(other_values.rest if other_values else rest)
-        if not wrong_count and distance < _distance(analysis):
-            return tables, other_values.columns if other_values else []
-    return [], []
+def find_extra_log_rows(analysis: TrialAnalysis) -> ExtraRows | None:
+    """Return the fewest append-only tables with extra rows without which no row is wrong, if there are such."""
+    wrong_count, later_count, _doubtful_count = _distance_without_columns(analysis)
+    if not (wrong_count or later_count):
+        return None
+    found = []
+    for diff in _judged_diffs(analysis):
+        for rows in (diff.wrong, diff.mismatch):
+            tables = sorted(filter(analysis.is_append_only, _tables_with_more_rows(rows)))
+            if tables:
+                distance = _distance_without_columns(analysis.ignoring(tables))
+                if distance[0] == 0 and distance[:2] < (wrong_count, later_count):
+                    found.append((distance[:2], len(tables), ExtraRows(tables, diff)))
+    return min(found, key=lambda each: each[:2])[2] if found else None
+
+
+def find_error_path_tables(analysis: TrialAnalysis) -> list[str]:
+    """Return the tables whose extra rows raise a question anyway, if ignoring them would settle that question."""
+    if analysis.closest is None or analysis.closest.wrong.changes:
+        return []
+    for diff in analysis.diffs:
+        tables = sorted(_tables_with_more_rows(diff.doubtful))
+        if tables and _distance_without_columns(analysis.ignoring(tables)) < _distance(analysis):
+            return tables
+    return []
+
+
+def _judged_diffs(analysis: TrialAnalysis) -> list[EndingDiff]:
+    """Return how the trial differs from each ending, and then how a later request differed."""
+    own = analysis.diffs if tests_data(analysis.trial) else []
+    return [*own, analysis.later_diff] if analysis.later_diff else own
+
+
+def _wrong_rows(analysis: TrialAnalysis) -> list[Change]:
+    return analysis.closest.wrong.changes if tests_data(analysis.trial) and analysis.closest else []
+
+
+def _distance_without_columns(analysis: TrialAnalysis) -> tuple[int, int, int]:
+    other_values = find_other_values(analysis)
+    return _distance(other_values.rest if other_values else analysis)
 
 
 def _distance(analysis: TrialAnalysis) -> tuple[int, int, int]:
     """Return how many rows are wrong, how many differ in a later request, and how many are doubtful."""
-    closest, later = analysis.closest, analysis.later_diff
-    if closest is None:
-        return 0, 0, 0
-    return len(closest.wrong.changes), len(later.mismatch.changes) if later else 0, len(closest.doubtful.changes)
+    later = analysis.later_diff.mismatch.changes if analysis.later_diff else []
+    doubtful = analysis.closest.doubtful.changes if tests_data(analysis.trial) and analysis.closest else []
+    return len(_wrong_rows(analysis)), len(later), len(doubtful)
 
 
 def _tables_with_more_rows(rows: Mismatch) -> Iterator[str]:
@@ -92,7 +140,10 @@ def _tables_with_more_rows(rows: Mismatch) -> Iterator[str]:
 
 
 def _paired_rows(diff: EndingDiff, analysis: TrialAnalysis) -> Mismatch:
-    """Return the request's own rows that an ending misses, each with the most similar row of the trial."""
+    """Return the request's own rows that an ending misses, each with the most similar row of the trial.
+
+    If two rows have swapped a value, any other column explains that as well. Then the order of the inserts decides.
+    """
     pairs, unpaired = Mismatch([], []), by_kind(diff.mismatch.surplus)
     not_own = [row for row in (*analysis.actual, *diff.expected) if not _is_own_row(row, analysis)]
     shared = {(row.table, path) for row in not_own for path in row.cells}
@@ -102,7 +153,7 @@ def _paired_rows(diff: EndingDiff, analysis: TrialAnalysis) -> Mismatch:
         kind, candidates = kind_of(expected), []
         for row in unpaired[kind][:MAX_CANDIDATES]:
             paths = analysis.comparison.different_paths(row, expected)
-            if not any((row.table, path) in shared or _is_state(row, expected, path, analysis) for path in paths):
+            if not any((row.table, path) in shared or _is_certain(row, expected, path, analysis) for path in paths):
                 candidates.append((len(paths), row))
         if not candidates:
             continue
@@ -122,6 +173,15 @@ def _is_own_row(row: Change, analysis: TrialAnalysis) -> bool:
     return row.has_own_id and is_among(row.table, analysis.scope.queues) and bool(usual_rows) and not has_amount
 
 
+def _is_certain(row: Change, expected: Change, path: str, analysis: TrialAnalysis) -> bool:
+    """Return whether another value at this path is wrong whatever the column means."""
+    trial = analysis.trial
+    may_cause_retry = trial.has_broken_something or trial.until or trial.hold.timed_out_call
+    values = new_value(row, path), new_value(expected, path)
+    are_texts = all(value in (None, "") or is_text(value) for value in values)
+    return not (may_cause_retry or are_texts) or _is_state(row, expected, path, analysis)
+
+
 def _is_state(row: Change, expected: Change, path: str, analysis: TrialAnalysis) -> bool:
     """Return whether a value may say that the work of its row is unfinished, or was given up."""
     value = new_value(row, path)
@@ -139,15 +199,19 @@ def _is_state(row: Change, expected: Change, path: str, analysis: TrialAnalysis)
     return False
 
 
-def _columns_of(pairs: Mismatch, analysis: TrialAnalysis) -> set[str]:
-    """Return where the pairs differ, as `expect.ignore` names it. In JSON, that is a field or a whole collection."""
-    names: set[str] = set()
+def _columns_of(pairs: Mismatch, analysis: TrialAnalysis) -> set[Column]:
+    """Return where the pairs differ, as `expect.ignore` names it."""
+    columns: set[Column] = set()
     for actual, expected in zip(*pairs, strict=True):
         paths = analysis.comparison.different_paths(actual, expected)
-        names.update(f"{actual.table}.{_DERIVED_PART.sub('', path)}" for path in paths)
-    for checksum in [name for name in names if name.endswith(ENTRIES)]:
-        names.remove(checksum)
-        column = checksum.removesuffix(ENTRIES)
-        if not any(name.startswith(f"{column}.") for name in names):
-            names.add(column)
-    return {name for name in names if not any(name.startswith(f"{other}.") for other in names)}
+        columns.update(Column(actual.table, _DERIVED_PART.sub("", path)) for path in paths)
+    for checksum in [each for each in columns if each.path.endswith(ENTRIES)]:
+        columns.remove(checksum)
+        whole = Column(checksum.table, checksum.path.removesuffix(ENTRIES))
+        if not any(_is_inside(each, whole) for each in columns):
+            columns.add(whole)
+    return {each for each in columns if not any(_is_inside(each, other) for other in columns)}
+
+
+def _is_inside(column: Column, other: Column) -> bool:
+    return column.table == other.table and column.path.startswith(f"{other.path}.")

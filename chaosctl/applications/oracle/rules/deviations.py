@@ -88,7 +88,14 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
         for deviation in _in_one_kind(rows, expected_rows, len(all_actual[kind]), comparison):
             is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
             is_only_other_value = len(rows.surplus) == len(rows.missing) and deviation.trend == "other"
-            rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
+            may_log_attempts = len(rows.surplus) > len(rows.missing) and analysis.may_be_log(table)
+            rank = (
+                may_log_attempts,
+                get_args(Store).index(store),
+                not is_doubled,
+                is_only_other_value,
+                tables.index(table),
+            )
             ranked.append((rank, deviation))
             if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not analysis.trial.race:
                 extra_rows.append(deviation)

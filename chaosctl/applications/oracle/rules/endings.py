@@ -150,8 +150,17 @@ class TrialAnalysis:
         """Return the reference run of these requests that is valid for this trial."""
         return self.reference.baseline(requests, race, self.trial.injection.reference_run_count)
 
+    def is_append_only(self, table: str) -> bool:
+        """Return whether the programs only insert into a table, in this trial too, and never read it."""
+        rows = [row for row in self.trial.changes if row.table == table]
+        return all(row.is_only_inserted for row in rows) and self.reference.is_append_only(table)
+
+    def may_be_log(self, table: str) -> bool:
+        """Return whether a report should name a table after the others."""
+        return self.is_append_only(table) and not self.reference.matters(table)
+
     def in_write_order(self, tables: Iterable[str]) -> list[str]:
-        """Return each table once, in the order of the requests' writes, since the main work mostly precedes its log."""
+        """Return each table once: the main work first, which is no log and mostly precedes other writes."""
         written = []
         for request in self.trial.requests:
             for message in self.warm_up.request(request).messages:
@@ -160,7 +169,7 @@ class TrialAnalysis:
         def first_write(table: str) -> int:
             return next((number for number, name in enumerate(written) if is_among(table, [name])), len(written))
 
-        return sorted(set(tables), key=lambda table: (first_write(table), table))
+        return sorted(set(tables), key=lambda table: (self.may_be_log(table), first_write(table), table))
 
     def _diff_from(self, ending: Ending, changes: list[Change]) -> EndingDiff:
         return self.diff(ending, self.actual, self.scope.own(changes))

@@ -72,7 +72,7 @@ def tests_data(trial: Trial) -> bool:
 TOO_MUCH = AnomalyType("doubled", "{sent}: {difference}")
 TOO_LITTLE = AnomalyType("lost", "{sent}: {difference}")
 UNFINISHED = AnomalyType("unfinished", "{sent}: {table}.{path} stays {cell_value}. {difference}")
-NOT_UNDONE = AnomalyType("not undone", "{sent}: it gave up, but {difference}")
+NOT_UNDONE = AnomalyType("not undone", "{sent}: {gave_up}, but {difference}")
 NO_REFERENCE = AnomalyType("lost", "{sent}: it has no reference runs.")
 
 
@@ -141,14 +141,14 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
     return True
 
 
-OTHER_VALUES = AnomalyType(
-    "other values",
+BOOKKEEPING = AnomalyType(
+    "bookkeeping",
     "{sent}: {difference}",
     "Is each of these only bookkeeping, such as a count of attempts, the name of a worker or an audit log?",
 )
-"""Takes the place of those anomalies if `find_other_values` in `bookkeeping.py` finds such columns."""
+"""Takes the place of those anomalies if `bookkeeping.py` finds such tables or columns."""
 
-DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: it gave up, and left {leftovers}.", "Is that a right way to give up?")
+DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: {gave_up}, and left {leftovers}.", "Is that a right way to give up?")
 DIFFERENT_ROWS = AnomalyType("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?")
 ROWS_INSTEAD = AnomalyType(
     "instead", "{sent}: {difference}", "The request did nothing else. May it leave that in {subjects}?"

@@ -71,6 +71,9 @@ class Cause(msgspec.Struct, frozen=True):
         return None
 
 
+BOOKKEEPING_CAUSE = Cause("bookkeeping")
+
+
 class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     """A trial that went wrong."""
 
@@ -88,13 +91,19 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     """Which run of the search has it, and its place among the trials there."""
 
 
-def open_suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> Suspect | None:
-    """Return the trial with its first symptom that is not accepted, so that an accepted one hides no other."""
+def open_suspects(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> list[Suspect]:
+    """Return the trial with its first symptom that is not accepted, so that an accepted one hides no other.
+
+    After a question about bookkeeping, the next symptom counts too, or it would be a surprise after the first answer.
+    """
+    suspects = []
     for symptom in judgement.symptoms:
         suspect = suspect_of(judgement.trial, symptom, warm_up)
         if not suspect.key.accepted_as(accept):
-            return suspect
-    return None
+            suspects.append(suspect)
+            if not symptom.names:
+                break
+    return suspects
 
 
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
@@ -110,8 +119,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
             symptom = replace(symptom, details=[why_it_forgets, *symptom.details])
         cause = Cause(f"lost in a crash of {target}", subjects)
         key = Cause(f"{request}, {cause.name}", subjects)
-    elif symptom.kind == "other values":
-        cause = key = Cause(symptom.kind, frozenset(symptom.columns))
+    elif symptom.kind == "bookkeeping":
+        cause = key = Cause(symptom.kind, frozenset(symptom.names))
     elif symptom.leftovers:
         cause = Cause(f"{route_of(trial.requests[0])}, undone")
         key = Cause(f"{request}, undone with {symptom.leftovers}")
@@ -194,9 +203,9 @@ def accept_line(key: str) -> str:
     return f"{toml_text(key)} = {toml_text(MISSING_REASON)}"
 
 
-def ignore_line(names: Iterable[str]) -> str:
-    """Return the line of `[expect]` that leaves out these tables and columns."""
-    return f"ignore = [{', '.join(map(toml_text, dict.fromkeys(names)))}]"
+def answer_line(key: str, names: Iterable[str]) -> str:
+    """Return the line of `[expect]` that gives these tables and columns to `ignore` or to `matters`."""
+    return f"{key} = [{', '.join(map(toml_text, dict.fromkeys(names)))}]"
 
 
 def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
@@ -225,8 +234,8 @@ def join_questions(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspe
     joined: defaultdict[Cause, list[Suspect]] = defaultdict(list)
     for cause, group in groups.items():
         for suspect in group:
-            if suspect.symptom.asks_about_bookkeeping:
-                joined[Cause("bookkeeping")].append(suspect)
+            if suspect.symptom.names:
+                joined[BOOKKEEPING_CAUSE].append(suspect)
             elif suspect.symptom.is_question and suspect.symptom.leftovers:
                 joined[Cause("undone")].append(suspect)
             else:
@@ -274,7 +283,7 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
     kind_by_harm = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind
     return (
         bool(symptom.doubt),
-        bool(symptom.extra_tables),  # Those may be an audit log, which must not take the headline from a loss.
+        symptom.is_about_logs,  # A log must not take the headline from business data.
         worst_first.index(kind_by_harm),
         worst_first.index(symptom.kind),
         -len(symptom.subjects),

@@ -4,28 +4,31 @@ a suspect that is    becomes
 accepted             only a count, because `[expect.accept]` has its key
 confirmed            a *finding* with a regression test, because it went wrong again
 unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
-a question           a finding whose verdict is "unknown", because no repetition could answer it
+a question           a finding whose verdict is "unknown" until the user answers. Its repetition counts after a "no".
 """
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain
 
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import JudgedRun, Judgement
-from chaosctl.applications.oracle.rules.invariants import OTHER_VALUES
+from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING
 from chaosctl.applications.oracle.verdict.causes import (
+    BOOKKEEPING_CAUSE,
     Cause,
     Suspect,
     group_by_cause,
     join_questions,
     keys_of,
-    open_suspect,
+    open_suspects,
     suspect_of,
 )
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
+from chaosctl.services.experiment.application_model import ApplicationExpect
 
 MAX_ROWS = 12
 
@@ -39,25 +42,34 @@ _Repeated = Mapping[str, Suspect | None]
 
 
 def findings_of(
-    search: Search, judged: Sequence[JudgedRun], accept: Collection[str], ignore: Sequence[str]
+    search: Search, judged: Sequence[JudgedRun], expect: ApplicationExpect
 ) -> tuple[list[Finding], Counter[str]]:
-    """Return the findings, the worst first, and the number of trials for each key of `accept`."""
-    suspects, repeated = _suspects_and_repetitions(search, judged, accept)
+    """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
+    in_plan, in_repetitions = _suspects(search, judged, expect.accept)
+    repeated: dict[str, Suspect | None] = dict.fromkeys(_repeated_trials(search, judged))
+    repeated |= {each.name: each for each in in_repetitions if not each.symptom.names}
+
     accepted: Counter[str] = Counter()
     not_accepted = []
-    for suspect in _after_repetitions(suspects, repeated):
-        if key := suspect.key.accepted_as(accept):
+    # A question is not corrected by its repetition. That may show other names, and the user must see them all.
+    questions = [each for each in in_plan if each.symptom.names]
+    questions += [each for each in in_repetitions if each.symptom.names and not each.key.accepted_as(expect.accept)]
+    for suspect in (*_after_repetitions([each for each in in_plan if not each.symptom.names], repeated), *questions):
+        if key := suspect.key.accepted_as(expect.accept):
             accepted[key] += 1
         else:
             not_accepted.append(suspect)
-    findings = [
-        replace(_finding(cause, group, repeated, search), ignore=_names_to_ignore(group, not_accepted, ignore))
-        for cause, group in join_questions(group_by_cause(not_accepted)).items()
-    ]
-    if any(finding.ignore for finding in findings):
+    groups = join_questions(group_by_cause(not_accepted))
+    in_question = groups.pop(BOOKKEEPING_CAUSE, [])
+    findings = [_finding(cause, group, repeated, search) for cause, group in groups.items()]
+
+    failed = [group for group, finding in zip(groups.values(), findings, strict=True) if finding.verdict == "fail"]
+    if in_question := _without_known_damage(in_question, list(chain.from_iterable(failed))):
         for finding in findings:
-            if finding.question and not finding.ignore:
+            if finding.question:
                 finding.details.append(IGNORE_FIRST)
+        position = next((number for number, each in enumerate(findings) if each.question), len(findings))
+        findings.insert(position, _question(in_question, search, expect))
     return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
 
 
@@ -72,44 +84,38 @@ def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Coll
 
     counts = Counter(done=0, undone=0, neither=0)
     for judgement in by_name.values():
-        is_answered = judgement.ending == "unclear" and not open_suspect(judgement, warm_up, accept)
+        is_answered = judgement.ending == "unclear" and not open_suspects(judgement, warm_up, accept)
         counts["undone" if is_answered else judgement.ending] += 1
     return dict(counts)
 
 
-def _suspects_and_repetitions(
-    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
-) -> tuple[list[Suspect], _Repeated]:
-    suspects = []
-    repeated: dict[str, Suspect | None] = {}
-    for number, (reference, judgements) in enumerate(judged):
-        run = search.runs[number]
+def _counted(search: Search, judged: Sequence[JudgedRun]) -> Iterator[tuple[int, int, Judgement]]:
+    """Yield each trial that counts, after the number of its run and its position there."""
+    for number, (run, (_reference, judgements)) in enumerate(zip(search.runs, judged, strict=True)):
         for position, judgement in enumerate(judgements):
-            trial = judgement.trial
-            if run.trials is not None and trial.name not in run.trials:
-                continue
-            suspect = _suspect(judgement, reference.warm_up, accept)
-            if suspect:
-                suspect = replace(suspect, run=number, position=position)
-            if run.repeats:
-                if not trial.not_injected_reason:
-                    repeated[trial.name] = suspect or repeated.get(trial.name)
-            elif suspect:
-                suspects.append(suspect)
-                # Ask the trial's next question now, or it would come as a surprise after the first answer.
-                is_about_columns = suspect.symptom.kind == "other values"
-                if is_about_columns and (
-                    second := open_suspect(judgement, reference.warm_up, [*accept, str(suspect.key)])
-                ):
-                    suspects.append(replace(second, run=number, position=position))
-    return suspects, repeated
+            is_missed_repetition = run.repeats and judgement.trial.not_injected_reason
+            if (run.trials is None or judgement.trial.name in run.trials) and not is_missed_repetition:
+                yield number, position, judgement
 
 
-def _suspect(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> Suspect | None:
-    """Return the trial with its first symptom that is not accepted, or else with its first of all."""
-    if judgement.symptom is None:
-        return None
-    return open_suspect(judgement, warm_up, accept) or suspect_of(judgement.trial, judgement.symptom, warm_up)
+def _repeated_trials(search: Search, judged: Sequence[JudgedRun]) -> list[str]:
+    return [each.trial.name for number, _position, each in _counted(search, judged) if search.runs[number].repeats]
+
+
+def _suspects(
+    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
+) -> tuple[list[Suspect], list[Suspect]]:
+    """Return the suspects of the plan, and those of the repetitions. A trial with only accepted symptoms is one too."""
+    in_plan: list[Suspect] = []
+    in_repetitions: list[Suspect] = []
+    for number, position, judgement in _counted(search, judged):
+        if judgement.symptom:
+            warm_up = judged[number].reference.warm_up
+            suspects = open_suspects(judgement, warm_up, accept)
+            for suspect in suspects or [suspect_of(judgement.trial, judgement.symptom, warm_up)]:
+                found = in_repetitions if search.runs[number].repeats else in_plan
+                found.append(replace(suspect, run=number, position=position))
+    return in_plan, in_repetitions
 
 
 def _after_repetitions(suspects: list[Suspect], repeated: _Repeated) -> Iterator[Suspect]:
@@ -146,20 +152,17 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     first = (confirmed or group)[0]
     symptom = first.symptom
     is_proven = confirmed or _needs_no_repetition(symptom, search)
-    question, subjects = symptom.doubt if symptom.is_question else "", symptom.subjects
-    if symptom.asks_about_bookkeeping:
-        question, subjects = OTHER_VALUES.question, sorted({name for each in group for name in each.symptom.subjects})
     return Finding(
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
         cause=str(cause),
-        keys=keys_of(each for each in group if each.symptom.kind != "other values"),
-        question=question,
+        keys=keys_of(each for each in group if each.symptom.kind != "bookkeeping"),
+        question=symptom.doubt if symptom.is_question else "",
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
-        subjects=subjects,
-        rows=_rows(first, group),
+        subjects=symptom.subjects,
+        rows=_rows(first),
         remedy=first.remedy,
         file=search.tests.get(first.name, ""),
         run=search.runs[first.run].path,
@@ -167,19 +170,49 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     )
 
 
-def _names_to_ignore(group: list[Suspect], all_suspects: list[Suspect], ignored: Sequence[str]) -> list[str]:
-    """Return a whole value for `expect.ignore` with which a finding would go, or nothing if there is none.
+def _question(group: list[Suspect], search: Search, expect: ApplicationExpect) -> Finding:
+    """Return the one question about bookkeeping, with both answers as whole values, because a file has one of each."""
+    tables = sorted({table for each in group for table in each.symptom.extra_tables})
+    columns = sorted({column for each in group for column in each.symptom.columns})
+    outside_tables = [column for column in columns if not column.startswith(tuple(f"{table}." for table in tables))]
 
-    The line for extra rows also has all that is in question anywhere, because a file has only one such line.
-    """
-    if not all(each.symptom.extra_tables or each.symptom.columns for each in group):
-        return []
-    in_question = [each for each in all_suspects if each.symptom.asks_about_bookkeeping]
-    tables = {table for each in group + in_question for table in each.symptom.extra_tables}
-    related = [each.symptom for each in all_suspects if tables.issuperset(each.symptom.extra_tables)]
-    columns = {column for symptom in related for column in symptom.columns}
-    covered = tuple(f"{table}." for table in tables)
-    return [*ignored, *sorted(tables), *sorted(column for column in columns if not column.startswith(covered))]
+    again = {each.name: each for each in group if search.runs[each.run].repeats}
+    # The user answers for all trials, and so must see the lines of them all.
+    lines = {line.name: line for each in reversed(group) for line in each.symptom.differences}
+    return replace(
+        _finding(BOOKKEEPING_CAUSE, group, again, search),
+        question=BOOKKEEPING.question,
+        ignore=[*expect.ignore, *tables, *outside_tables],
+        matters=[*expect.matters, *tables, *columns],
+        subjects=sorted({name for each in group for name in each.symptom.subjects}),
+        rows=[
+            ("", "in a trial", "expected"),
+            *sorted((each.name, each.actual, each.expected) for each in lines.values()),
+        ],
+    )
+
+
+def _without_known_damage(questions: list[Suspect], failed: list[Suspect]) -> list[Suspect]:
+    """Return the questions without the tables and columns that a finding of the same request shows already."""
+    left = []
+    for suspect in questions:
+        known = [line for each in failed if each.request == suspect.request for line in each.symptom.differences]
+        symptom = suspect.symptom
+        known_tables = {line.table for line in known}.intersection(symptom.extra_tables)
+        known_columns = {line.name for line in known}.intersection(symptom.columns)
+        symptom = replace(
+            symptom,
+            extra_tables=[table for table in symptom.extra_tables if table not in known_tables],
+            columns=[column for column in symptom.columns if column not in known_columns],
+            differences=[
+                line
+                for line in symptom.differences
+                if line.table not in known_tables and line.name not in known_columns
+            ],
+        )
+        if symptom.names:
+            left.append(replace(suspect, symptom=symptom))
+    return left
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
@@ -208,13 +241,9 @@ def _requests_of(group: list[Suspect]) -> list[str]:
     return sorted({name for suspect in group for name in suspect.fault.requests})
 
 
-def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
+def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
     """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
-    if symptom.asks_about_bookkeeping:  # The user answers for all trials, and so must see the lines of them all.
-        by_name = {line.name: line for each in (*group, suspect) for line in each.symptom.differences}
-        rows = sorted((line.name, line.actual, line.expected) for line in by_name.values())
-        return [("", "with the fault", "without a fault"), *rows]
     if symptom.leftovers or not symptom.differences:
         return []
     if symptom.kind == "stays wrong":

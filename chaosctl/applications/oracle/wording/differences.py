@@ -6,6 +6,7 @@
 Nothing is decided here. Each line shows one `Deviation`, from `rules/deviations.py`.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from zlib import crc32
 
@@ -87,11 +88,14 @@ def _line(deviation: Deviation, comparison: Comparison) -> Difference:
 
 def _swapped_values(deviation: SwappedValues, comparison: Comparison) -> Difference:
     table, rows = deviation.table, deviation.rows
+    actual, expected = _contrasted(
+        _common_cells(rows.surplus[:1], comparison), _common_cells(rows.missing[:1], comparison)
+    )
     return Difference(
         table=table,
         name=f"{table}, one of the rows",
-        actual=_short(_common_cells_text(rows.surplus[:1], comparison)),
-        expected=_short(_common_cells_text(rows.missing[:1], comparison)),
+        actual=actual,
+        expected=expected,
         sentence=f"{_escaped(table)} has the usual values in the wrong rows.",
         trend=deviation.trend,
     )
@@ -99,7 +103,7 @@ def _swapped_values(deviation: SwappedValues, comparison: Comparison) -> Differe
 
 def _wrong_values(deviation: WrongValues, comparison: Comparison) -> Difference:
     rows, path, name = deviation.rows, deviation.path, deviation.column
-    actual, expected = _column_text(path, rows.surplus), _column_text(path, rows.missing)
+    actual, expected = _contrasted(_column_values(path, rows.surplus), _column_values(path, rows.missing))
     actual_steps, expected_steps = _steps_at(path, rows.surplus, comparison), _steps_at(path, rows.missing, comparison)
     are_all_steps = len(actual_steps) + len(expected_steps) == len(rows.changes)
     if are_all_steps:
@@ -121,7 +125,7 @@ def _steps_at(path: str, rows: list[Change], comparison: Comparison) -> list[Ste
 
 def _missing_update(deviation: MissingUpdate, comparison: Comparison) -> Difference:
     rows, path, name = deviation.rows, deviation.path, deviation.column
-    expected = _column_text(path, rows.missing)
+    expected = _short(", ".join(_column_values(path, rows.missing)))
     steps = _steps_at(path, rows.missing, comparison)
     does = _steps_text(steps, "rises by", "falls by") if steps else f"is {_escaped(expected)}"
     sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
@@ -153,11 +157,12 @@ def _wrong_count(deviation: WrongCount, comparison: Comparison) -> Difference:
         if deviation.allowed_count:
             actual += f", not counting {deviation.allowed_count} more"
         sentence = f"{_escaped(example.table)} {did} {actual}. {{}}, it {does} {_number_text(expected_count, noun)}."
+    surplus, missing = _contrasted(_common_cells(rows.surplus, comparison), _common_cells(rows.missing, comparison))
     return Difference(
         table=example.table,
         name=name,
-        actual=_count_text(actual_count, rows.surplus, comparison),
-        expected=_count_text(expected_count, rows.missing, comparison),
+        actual=_count_text(actual_count, len(rows.surplus), surplus),
+        expected=_count_text(expected_count, len(rows.missing), missing),
         sentence=sentence,
         trend=deviation.trend,
     )
@@ -176,32 +181,43 @@ def _number_text(count: int, noun: str) -> str:
     return f"{count} {plural(count, noun)}" if count else f"no {noun}"
 
 
-def _count_text(count: int, unmatched: list[Change], comparison: Comparison) -> str:
+def _count_text(count: int, unmatched_count: int, cells: str) -> str:
     """Return a number of rows, with the values of those that the other side lacks: "3 (1 only here: amount 30)"."""
-    cells = _common_cells_text(unmatched, comparison)
     if not cells:
         return str(count)
-    which = "" if len(unmatched) == count else f"{len(unmatched)} only here: "
-    return _short(f"{count} ({which}{cells})")
+    which = "" if unmatched_count == count else f"{unmatched_count} only here: "
+    return f"{count} ({which}{cells})"
 
 
 # Values as text.
 
 
-def _column_text(path: str, rows: list[Change]) -> str:
-    return _short(", ".join(sorted(cell_text(row, path) for row in rows)))
+def _contrasted(actual: list[str], expected: list[str]) -> tuple[str, str]:
+    """Return a short text for each list. What only that list has comes first, and the first of it is never cut off."""
+
+    def text(items: list[str], others: list[str]) -> str:
+        own, shared = Counter(items) - Counter(others), Counter(items) & Counter(others)
+        ordered = [*own.elements(), *shared.elements()]
+        least_chars = len(ordered[0]) + len(", ...") if own and others else 0
+        return shorten(", ".join(ordered), max(MAX_SHOWN_CHARS, least_chars))
+
+    return text(actual, expected), text(expected, actual)
 
 
-def _common_cells_text(rows: list[Change], comparison: Comparison) -> str:
+def _column_values(path: str, rows: list[Change]) -> list[str]:
+    return sorted(cell_text(row, path) for row in rows)
+
+
+def _common_cells(rows: list[Change], comparison: Comparison) -> list[str]:
     """Return the readable cells on which all these rows agree."""
     if not rows:
-        return ""
+        return []
     cells = []
     for path in readable_paths(rows[0], comparison):
         texts = {cell_text(row, path) for row in rows}
         if len(texts) == 1:
             cells.append(f"{path} {texts.pop()}".removeprefix(f"{CALL_LABEL} "))
-    return ", ".join(cells)
+    return cells
 
 
 def _steps_text(steps: list[Step], up: str, down: str) -> str:

@@ -50,7 +50,9 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For a question about an abort: all that it leaves."""
     columns: list[str] = []
     extra_tables: list[str] = []
-    """This symptom would go if `expect.ignore` had those columns and these tables (`rules/bookkeeping.py`)."""
+    """For a question: it would go if `expect.ignore` had those columns and these tables (`rules/bookkeeping.py`)."""
+    is_about_logs: bool = False
+    """Whether each of its `subjects` may be a log."""
     may_be_late: bool = False
     """Whether work is missing that could still come."""
     doubt: str = ""
@@ -59,9 +61,9 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether `doubt` asks the user. A yes means that the application is right."""
 
     @property
-    def asks_about_bookkeeping(self) -> bool:
-        """Whether this is a question that a line for `expect.ignore` answers. A search asks all of those as one."""
-        return self.is_question and bool(self.columns or self.extra_tables)
+    def names(self) -> list[str]:
+        """What `expect.ignore` or `expect.matters` must name to answer it. Empty unless it asks about bookkeeping."""
+        return [*self.extra_tables, *self.columns]
 
 
 def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
@@ -94,6 +96,7 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         differences=differences,
         compared_with=anomaly.ending.value,
         leftovers=str(facts.get("leftovers", "")),
+        is_about_logs=bool(differences) and all(map(analysis.may_be_log, diagnosis.subjects)),
         may_be_late=diagnosis.may_be_late,
         doubt=anomaly.type.question.format_map(facts) if diagnosis.is_question else diagnosis.doubt,
         is_question=diagnosis.is_question,
@@ -108,6 +111,7 @@ def _facts(anomaly: Anomaly, differences: list[Difference], subjects: list[str],
     return {
         "request": trial.requests[0],
         "sent": _how_sent(trial),
+        "gave_up": _how_aborted(anomaly, trial),
         "statuses": " and ".join(answer.status for answer in trial.answers),
         "subjects": ", ".join(subjects),
         "difference": differences[0].sentence.format(anomaly.ending) if differences else "",
@@ -134,6 +138,13 @@ def _how_sent(trial: Trial) -> str:
     elif trial.hold.expired_lock:
         how += f", with a stall of {trial.hold.held_s:.0f} s that outlasted its lock"
     return f"{trial.requests[0]}, {how}"
+
+
+def _how_aborted(anomaly: Anomaly, trial: Trial) -> str:
+    """Return the words for an abort. If a client got a success, only the rows suggest one."""
+    if all(answer.is_error or answer.is_refusal for answer in trial.answers):
+        return "it gave up"
+    return "one attempt looks aborted" if anomaly.ending is Ending.ONE_UNDONE else "its work looks aborted"
 
 
 def _wrong_tables_text(differences: list[Difference]) -> str:
