@@ -28,8 +28,8 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
 
 From a finding to its rule
 --------------------------
-Search `rules/invariants.py` for a few fixed words of the title or the question, such as "both succeeded" or "it gave
-up". Each sentence stands right above the invariant that decides it.
+Search `rules/invariants.py` for a few fixed words of the title or the question, such as "both succeeded" or "changed
+nothing". Each sentence stands right above the invariant that decides it.
 
 A title that only states a difference, as the one above does, or what "the failed attempt left", comes from
 `changes_match_an_ending`. Its parts lead further:
@@ -37,11 +37,11 @@ A title that only states a difference, as the one above does, or what "the faile
     "Acknowledged work is doubled"    why this harm and no other: `harm_of` in `rules/harm.py`
     "Without a fault", "Sent once"    the `Ending` that was closest: `TrialAnalysis.diffs` in `rules/endings.py`
     "the failed attempt left"         why it counts as half done: `endings_around` in `rules/partial_work.py`
-    "it gave up"                      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
+    "it gave up", "looks aborted"     why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
     "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
 
 Why a difference in rows is only a question is decided by `Tolerances.without_doubtful` in `rules/tolerances.py`, and
-for single columns by `find_other_values` in `rules/bookkeeping.py`.
+for logs and single columns by `rules/bookkeeping.py`.
 
 The files
 ---------
@@ -56,7 +56,7 @@ The files
         deviations.py     the columns and counts that differ, each with too little, too much or something else
         endings.py        the correct ways to end, and the closest of them
         tolerances.py     the differences that are harmless, and those that only the user can judge
-        bookkeeping.py    the one question about columns such as a retry counter, and the line for an audit table
+        bookkeeping.py    the tables and columns that may only keep books, such as an audit log or a retry counter
         aborts.py         whether an aborted transaction explains a difference
         leftovers.py      which rows such a transaction may leave
         statuses.py       which status values mean done, unfinished and aborted

@@ -5,7 +5,7 @@
     wrong        All that no rule here takes away.
 
 Each rule is one method, which yields the changes that it explains. A rule stays only while it decides a recorded trial
-of a running program (tests/applications/oracle/test_special_cases.py). `bookkeeping.py` asks about other columns.
+of a running program (tests/applications/oracle/test_special_cases.py). `bookkeeping.py` asks about logs and columns.
 """
 
 from collections.abc import Callable, Iterator
