@@ -67,6 +67,8 @@ class Background:
     def __init__(self, harness: Harness) -> None:
         self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
+        self.no_ticks: set[MessageKind] = set()
+        """The commits that a trial had, and for which a watch of this instance or of another has waited in vain."""
         self._tested: set[MessageKind] = set()
         self._is_idle_at_once = False
         self._harness = harness
@@ -135,7 +137,7 @@ class Background:
             kind
             for kind, written in self.possible_ticks(self._client.messages_since(0)).items()
             if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables)
-        } - self._tested
+        } - (self._tested | self.no_ticks)
 
     async def test_ticks(self, ticks: set[MessageKind]) -> None:
         """Learn those that come again without a request. Only programs that have met no fault may teach that."""
@@ -144,7 +146,9 @@ class Background:
         timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
         messages = (message for request in self._warm_up.requests for message in request.messages)
         usual = {MessageKind(message.source, message.dest, message.label) for message in messages}
-        self.learn_timers(await self.watch_for(ticks, timeout_ns), ticks, usual)
+        watch = await self.watch_for(ticks, timeout_ns)
+        self.learn_timers(watch, ticks, usual)
+        self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
 
     async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> Watch:
         """Watch until each of these kinds has come, or else for the whole time."""

@@ -14,7 +14,7 @@ from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.execution.more_references import MoreReferences
+from chaosctl.applications.execution.more_references import MoreReferences, TrialCache
 from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
@@ -51,6 +51,8 @@ class TrialQueue(Protocol):
 
     cache: WarmUpCache
     """What another instance has learned by now."""
+    trial_cache: TrialCache
+    """What all instances have learned after their trials. The runner adds to it before a trial is `done`."""
 
     def say(self, activity: str) -> None:
         """Show what the runner waits for."""
@@ -123,9 +125,12 @@ class Trials:
         )
 
     async def _serve(self, queue: TrialQueue) -> None:
+        references = self._runner.references
         confirmed = []
         while not self._health.is_broken and (queued := await queue.take()):
+            references.adopt(queue.trial_cache)
             trial = await self._repeat(*queued)
+            queue.trial_cache = references.cache()
             queue.done(queued, trial, self._reference, is_broken=self._health.is_broken)
             if queued.fault.count > 1 and self._looks_wrong(trial):  # Only the repetition of a suspect has a count.
                 confirmed.append(trial)

@@ -13,13 +13,15 @@ the trial keeps the second as its `later_run`.
 
 If the difference outlives the restart, it is either harm in the database or the name of a process. A second restart
 within the series tells them apart: the name changes again without any fault, and so counts as a value that varies.
+All requests share those restarts, and the other instances of a search get the result in a `TrialCache`.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+import msgspec
 from msgspec.structs import replace
 from pydantic import ConfigDict
 
@@ -42,12 +44,14 @@ from chaosctl.applications.experiment.trials import (
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
 from chaosctl.applications.records.trials import (
     Injection,
+    ProcessName,
     ReferenceRun,
     RestartObserved,
     Trial,
     WarmedUp,
 )
 from chaosctl.applications.reference.comparison import by_kind, tables_of
+from chaosctl.applications.reference.process_names import proven_names
 from chaosctl.experiment.values import Range
 from chaosctl.faults.schedule import Schedule
 
@@ -55,6 +59,26 @@ SERIES_LENGTH = 5
 
 Order = tuple[Sequence[Step], Race | None]
 """One request, or two in a row for a race."""
+
+
+class TrialCache(msgspec.Struct, frozen=True):
+    """What has cost an instance restarts or a long watch after a trial, and follows from the application's code.
+
+    Unlike a `WarmUpCache`, it also goes to the instance that repeats suspects. Each field says why that is safe.
+    """
+
+    process_names: frozenset[ProcessName] = frozenset()
+    """They only excuse a difference, so they cannot confirm a finding."""
+    no_ticks: frozenset[MessageKind] = frozenset()
+    """The commits that no timer sends. Another watch would have no better chance to see one, and a timer that it
+    missed would confirm a finding only by ticking during the repeated trial too.
+
+    That a timer does send a commit is not passed on. The watch follows a fault, which may have left a job that fails
+    again and again, and that would excuse the same harm everywhere. Such a watch ends at the first tick anyway.
+    """
+
+    def plus(self, other: "TrialCache") -> "TrialCache":
+        return TrialCache(self.process_names | other.process_names, self.no_ticks | other.no_ticks)
 
 
 def serial_orders(steps: Sequence[Step], race: Race | None) -> list[Order]:
@@ -78,6 +102,14 @@ class MoreReferences:
     health: RecoveryCheck
     schedule: Schedule
     _taken_over: set[tuple[str, Step]] = field(default_factory=set)
+
+    def cache(self) -> TrialCache:
+        return TrialCache(frozenset(self.harness.reference.process_names()), frozenset(self.background.no_ticks))
+
+    def adopt(self, cache: TrialCache) -> None:
+        """Take what other instances have learned."""
+        self.background.no_ticks |= cache.no_ticks
+        self._record_names(cache.process_names)
 
     def knows_one_leader(self, step: Step) -> bool:
         """Return whether a single one of several replicas has done a step's work in all reference runs."""
@@ -214,23 +246,36 @@ class MoreReferences:
         is_repaired = self._is_usual(first)
         harness.add(replace(first, begins_series=True))
         if not is_repaired:
-            # The other requests that write those tables learn it now too, because restarts take long.
-            others = list(self._with_same_tables(first))
-            for other in others:
-                harness.add(replace(await self._take(other), begins_series=True))
-            await self.health.renew_programs()
-            for other in others:
-                harness.add(await self._take(other))
+            await self._restart_again(first)
         for _ in range(SERIES_LENGTH - 1):
             harness.add(await self._take(order))
 
-    def _with_same_tables(self, run: ReferenceRun) -> Iterator[Order]:
-        """Yield each other single request that changes one of the tables of a run."""
+    async def _restart_again(self, first: ReferenceRun) -> None:
+        """Restart the programs after the first run of a series. All other requests use that too, as it takes long."""
+        harness, reference = self.harness, self.harness.reference
+        differing: dict[Step, ReferenceRun] = {}
+        for step in harness.steps():
+            if [step.name] != first.requests and reference.scope([step.name]).tables:
+                run = await self._take(([step], None))
+                if not self._is_usual(run):
+                    differing[step] = replace(run, begins_series=True)
+        await self.health.renew_programs()
+
+        tables = tables_of(reference.scope(first.requests).own(first.changes))
+        for step, run in differing.items():
+            series = [run, await self._take(([step], None)), await self._take(([step], None))]
+            if tables & reference.scope([step.name]).tables:
+                for each in series:
+                    harness.add(each)
+            else:  # Harm in other tables has not been seen by any trial yet, so these runs must not become a reference.
+                self._record_names(set(proven_names([*reference.runs_of([step.name]), *series])))
+
+    def _record_names(self, names: Set[ProcessName]) -> None:
+        """Record those that do not follow from the reference runs, because the verdict depends on them."""
         reference = self.harness.reference
-        tables = tables_of(reference.scope(run.requests).own(run.changes))
-        for step in self.harness.steps():
-            if [step.name] != run.requests and tables & reference.scope([step.name]).tables:
-                yield [step], None
+        if unknown := names - reference.process_names():
+            reference.warm_up.process_names += sorted(unknown)
+            self.harness.application.journal.event(WarmedUp, warm_up=reference.warm_up)
 
     async def _take(self, order: Order) -> ReferenceRun:
         return self.harness.redacted(*order, await self.harness.observe_iteration(*order))

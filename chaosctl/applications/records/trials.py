@@ -9,7 +9,7 @@ The file follows the order of a run: changes and reference runs, the `WarmUp`, a
 """
 
 import re
-from typing import Literal, Self
+from typing import Literal, NamedTuple, Self
 
 import msgspec
 
@@ -281,6 +281,16 @@ class KnownEffect(Record, kw_only=True):
     """The tables, keys or stubs from which its query reads."""
 
 
+class ProcessName(NamedTuple):
+    """Where a request writes a word that every restart changes, such as a process ID."""
+
+    request: str
+    table: str
+    path: str
+    position: int
+    """Of the word in its text, from 0."""
+
+
 class WarmUp(Record, kw_only=True):
     """What the runner has learned about the application before the first trial."""
 
@@ -295,6 +305,8 @@ class WarmUp(Record, kw_only=True):
     idle_changes: list[Change] = []
     idle_stamped: list[str] = []
     """The tables in which the idle application only sets a time to now, which makes no `Change`."""
+    process_names: list[ProcessName] = []
+    """Those that were proven later, by other instances of the search or by runs that are no reference."""
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
     """Those that are read."""

@@ -6,6 +6,7 @@ difficulty is that no two runs write the same data, because IDs, times and count
     rows.py           turns a row, before and after a request, into a `Change` without IDs
     redaction.py      replaces its texts by digests, so that no secret is recorded
     projections.py    the ways to compare one value, such as "by how much it has moved"
+    process_names.py  finds the words that change with every restart, such as a process ID
     comparison.py     chooses a projection for each column, and compares two lists of changes
     behavior.py       holds the reference runs, and decides which changes belong to a request
 

@@ -3,7 +3,8 @@
 `ReferenceBehavior` holds the reference runs, and `Scope` uses them to tell a request's changes from all others.
 
 Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
-programs and begins a new *series* of runs. A value counts as varying only if it varies within one series.
+programs and begins a new *series* of runs. A value counts as varying only if it varies within one series,
+or if it is the name of a process (`process_names.py`).
 """
 
 from collections import Counter, defaultdict
@@ -15,8 +16,9 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial, UsualMessage, WarmUp
+from chaosctl.applications.records.trials import Answer, Change, ProcessName, ReferenceRun, Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.comparison import Comparison, Kind, Series, kind_of, kinds_of
+from chaosctl.applications.reference.process_names import ProcessNames, proven_names
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 
 
@@ -108,11 +110,16 @@ class ReferenceBehavior:
         """Return whether an answer differs from those that the request gets without a fault."""
         return not is_like(answer, [run.answers[0] for run in self.runs_of([request])])
 
+    def process_names(self) -> set[ProcessName]:
+        """Return where rows name a process, as restarts of this instance or of another have proven."""
+        return {*self.warm_up.process_names, *proven_names(self.runs)}
+
     def scope(self, requests: Iterable[str]) -> "Scope":
         """Return the scope of these requests, which is cached until the runner has added something."""
         names = frozenset(requests)
         warm_up = self.warm_up
         version = len(self.runs) + len(warm_up.requests) + len(warm_up.idle_changes) + len(warm_up.idle_stamped)
+        version += len(warm_up.process_names)
         cached_version, scope = self._scopes.get(names, (None, None))
         if scope is None or cached_version != version:
             scope = Scope(self, names)
@@ -199,7 +206,8 @@ class Scope:
         Runs for other races do not count: if a bug shows in one by chance, it must not hide that bug in all trials.
         """
         if race not in self._comparisons:
-            self._comparisons[race] = Comparison(self._series(race))
+            names = ProcessNames(self._reference.process_names(), self._reference.runs)
+            self._comparisons[race] = Comparison(self._series(race), names)
         return self._comparisons[race]
 
     def _series(self, race: str | None) -> list[Series]:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Cell, Change, Store
+from chaosctl.applications.reference.process_names import ProcessNames
 from chaosctl.applications.reference.projections import PRESENCE, Pair, Projection, projections_for, short_step_s
 from chaosctl.applications.reference.rows import ENTRIES
 
@@ -91,7 +92,8 @@ def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
 class Comparison:
     """Infers from reference runs how to compare each column, and then compares changes in that way."""
 
-    def __init__(self, all_series: Sequence[Series]) -> None:
+    def __init__(self, all_series: Sequence[Series], process_names: ProcessNames) -> None:
+        self._process_names = process_names
         # The first pass finds the times that requests move on purpose, so that the second can drop all other times.
         self._series = [[by_kind(run) for run in series] for series in all_series]
         self._times_with_fixed_step = {column for column in self._columns() if self._has_fixed_step(*column)}
@@ -159,10 +161,12 @@ class Comparison:
         return projection is not None and projection.is_exact
 
     def _project(self, kind: Kind, pairs: tuple[tuple[str, Pair], ...]) -> dict[str, object]:
+        _store, table, _verb = kind
         projected = {}
         for path, (old, new) in pairs:
             known_path = self._known_path(kind, path)
-            if projection := self.projections.get((kind, known_path), PRESENCE):
+            if_unknown = None if self._process_names.is_renaming(table, known_path, old, new) else PRESENCE
+            if projection := self.projections.get((kind, known_path), if_unknown):
                 projected[known_path] = projection.apply(old, new)
         return projected
 
@@ -203,7 +207,8 @@ class Comparison:
     def _best_projection(self, kind: Kind, path: str) -> Projection | None:
         """Return the most exact projection on which the reference runs agree, if any."""
         cells_by_run = [cells_at(path, rows) for rows in self.rows_by_run(kind)]
-        for projection in projections_for(cells_by_run):
+        _store, table, _verb = kind
+        for projection in projections_for(cells_by_run, self._process_names.words[table, path]):
             if path.endswith(ENTRIES) and not projection.is_exact:
                 continue  # The other paths of the column already compare the parts of its entries.
             if self._runs_agree_at(kind, path, projection.apply):

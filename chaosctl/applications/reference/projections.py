@@ -14,7 +14,7 @@ A *projection* reduces the old and the new value of a cell to the part that must
 
 from calendar import monthrange
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import chain
 from math import floor, log10
@@ -46,23 +46,27 @@ class Step(NamedTuple):
 PRESENCE = Projection(lambda _old, new: new is not None)
 
 
-def projections_for(cells_by_run: Sequence[Sequence[Pair]]) -> Iterator[Projection]:
-    """Yield the projections for a path that has these cells in each reference run, the most exact first."""
+def projections_for(cells_by_run: Sequence[Sequence[Pair]], process_names: Collection[str]) -> Iterator[Projection]:
+    """Yield the projections for a path that has these cells in each reference run, the most exact first.
+
+    None of them keeps one of the `process_names`, even if all runs have it, because the next restart changes it.
+    """
     pairs = list(chain.from_iterable(cells_by_run))
     times = _KnownTimes(cells_by_run)
     if all(_by_months(old, new) for old, new in pairs):
         yield Projection(_by_months, is_exact=True)
-    # A shared counter may have the same value in all reference runs, and drift later. So its difference comes first.
-    yield Projection(times.by_difference, is_exact=True)
-    yield Projection(times.by_value, is_exact=True)
+    if not any(word in process_names for _old, new in pairs for word in str(new).split()):
+        # A shared counter may have the same value in all runs, and drift later. So its difference comes first.
+        yield Projection(times.by_difference, is_exact=True)
+        yield Projection(times.by_value, is_exact=True)
     if all(isinstance(new, str) for _old, new in pairs):
-        yield from _text_projections(cells_by_run)
+        yield from _text_projections(cells_by_run, process_names)
     yield PRESENCE
 
 
-def _text_projections(cells_by_run: Sequence[Sequence[Pair]]) -> Iterator[Projection]:
+def _text_projections(cells_by_run: Sequence[Sequence[Pair]], process_names: Collection[str]) -> Iterator[Projection]:
     words_by_run = [_all_added_words(cells) for cells in cells_by_run if cells]
-    constant_words = frozenset(set.intersection(*words_by_run))
+    constant_words = frozenset(set.intersection(*words_by_run)).difference(process_names)
 
     def by_growth_and_words(old: Cell, new: Cell) -> object:
         return _by_growth(old, new), constant_words.intersection(_added_words(old, new))

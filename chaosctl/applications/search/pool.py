@@ -10,14 +10,19 @@ import queue
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import reduce
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.oracle.verdict.causes import Suspect
+from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
 from chaosctl.applications.search.instance import (
+    MAX_CACHE_BYTES,
+    Adopt,
     Failed,
     Job,
     Learn,
@@ -138,6 +143,15 @@ class WorkerPool:
             if is_starting and not worker.has_cache:
                 worker.has_cache = True
                 worker.instance.send(Learn(up.cache))
+
+    def share_trial_cache(self) -> None:
+        """Send what the instances have learned after their trials to all that wait for one, also for a suspect."""
+        caches = (worker.results[-1].done.cache for worker in self.workers if worker.results)
+        cache = reduce(TrialCache.plus, caches, TrialCache())
+        for worker in self.active():
+            if worker.is_idle and worker.trial_cache != cache and len(encode(cache)) <= MAX_CACHE_BYTES:
+                worker.trial_cache = cache
+                worker.instance.send(Adopt(cache))
 
     # Watching.
 

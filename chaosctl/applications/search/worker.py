@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.search.instance import Done, Failed, Finish, Try, Up
 from chaosctl.applications.search.instances import Instance
@@ -36,6 +37,8 @@ class Worker:
 
     up: Up | None = None
     has_cache: bool = False
+    trial_cache: TrialCache = field(default_factory=TrialCache)
+    """The last one that it was sent."""
     is_warm: bool = False
     """Whether its warm-up is over, and matched the one from which the plan was made."""
 

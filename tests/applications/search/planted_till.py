@@ -8,6 +8,9 @@ key, which is the bug. These environment variables make it worse:
     SPOOL         It does so for each call that has failed.
     LOG           It appends to this file for each request, and never reads it.
     POLL          It asks the bank for this path again and again.
+    CARRIER       Its calls for /ship go to the stub at this address.
+    SIGN          It puts its process ID into each call.
+    PAGER         It calls the stub at this address after each call that has failed.
     REPEAT        After the first call that has failed, it creates this file, and makes an extra call while that exists.
     WRECK         After the first reset of a call for /ship, it creates this file, and answers 500 while that exists.
 """
@@ -20,8 +23,10 @@ import time
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.request import urlopen
 
 IS_API = sys.argv[1] == "api"
+BODY = f"sent by till-{os.getpid()}".encode() if "SIGN" in os.environ else b""
 
 
 def append_to(variable):
@@ -35,15 +40,18 @@ def append_to(variable):
 
 def call_bank(path):
     action = path.split("/")[1]
+    address = os.environ["CARRIER" if action == "ship" and "CARRIER" in os.environ else "BANK"]
     for _ in range(3):
         try:
-            connection = HTTPConnection(os.environ["BANK"], timeout=3)
-            connection.request("POST", f"/{action}", b"", {} if action == "pay" else {"Idempotency-Key": path})
+            connection = HTTPConnection(address, timeout=3)
+            connection.request("POST", f"/{action}", BODY, {} if action == "pay" else {"Idempotency-Key": path})
             if connection.getresponse().status == 200:
                 return 200
         except (OSError, HTTPException):
             append_to("SPOOL")
             append_to("REPEAT")
+            if "PAGER" in os.environ:
+                urlopen(f"http://{os.environ['PAGER']}/alerts", b"")
             if action == "ship":
                 append_to("WRECK")
     return 503

@@ -1,0 +1,70 @@
+"""Which words in a row only name the process that wrote it?
+
+Such a word looks constant until a crash trial starts a new process. It is told from lasting harm by what restarts do
+to it, and never by the name of its column (`execution/more_references.py` makes these runs):
+
+                        warm-up          a restart    another restart
+    a process name      w17  w17  w17    w42          w58  w58
+    lasting harm        10   10   10     0            0    0
+    growing harm        10   10   10     11           12   13
+
+A `ProcessName` holds the position of the word and not its value, so it is true of every instance of the application.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
+
+from chaosctl.applications.records.trials import Cell, ProcessName, ReferenceRun
+
+
+class ProcessNames:
+    """What the processes of one instance are called, and where. Any other value in the same column stays compared."""
+
+    def __init__(self, names: Iterable[ProcessName], runs: Sequence[ReferenceRun]) -> None:
+        self.words: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+        """The names in the reference runs, by table and path."""
+        self._positions: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
+        for name in names:
+            self._positions[name.table, name.path].add(name.position)
+            for run in runs:
+                if run.requests == [name.request]:
+                    self.words[name.table, name.path] |= _words_by_position(run)[name]
+
+    def is_renaming(self, table: str, path: str, old: Cell, new: Cell) -> bool:
+        """Return whether an update only replaces the name of a process.
+
+        No reference run shows such an update if one process has written the row before, and writes its name again.
+        """
+        positions = self._positions.get((table, path))
+        if not (positions and old and new):
+            return False
+        pairs = enumerate(zip_longest(str(old).split(), str(new).split()))
+        return all(before == after or position in positions for position, (before, after) in pairs)
+
+
+def proven_names(runs: Sequence[ReferenceRun]) -> Iterator[ProcessName]:
+    """Yield the words that have changed with each of two restarts, and have stayed the same without one."""
+    for request in {run.requests[0] for run in runs if run.begins_series}:
+        own = [run for run in runs if run.requests == [request]]
+        starts = [number for number, run in enumerate(own) if run.begins_series]
+        words = list(map(_words_by_position, own))
+        for start in starts:
+            if start + 2 >= len(own) or {start + 1, start + 2}.intersection(starts):
+                continue
+            first, second, repeated = words[start : start + 3]
+            for name, usual in words[0].items():
+                is_steady = all(run[name] == usual for run in words[: starts[0]]) and second[name] == repeated[name]
+                is_new_each_time = usual.isdisjoint(first[name] | second[name]) and first[name].isdisjoint(second[name])
+                if is_steady and is_new_each_time and first[name] and second[name]:
+                    yield name
+
+
+def _words_by_position(run: ReferenceRun) -> defaultdict[ProcessName, set[str]]:
+    words = defaultdict(set)
+    for change in run.changes:
+        for path, (_old, new) in change.cells.items():
+            if isinstance(new, str | float):
+                for position, word in enumerate(str(new).split()):
+                    words[ProcessName(run.requests[0], change.table, path, position)].add(word)
+    return words
