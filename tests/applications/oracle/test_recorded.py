@@ -16,12 +16,13 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.applications.oracle.keep import FOLDER
 
 CAUSES = {
-    # Gitea 1.25.5 lowers both counts of stars even if its DELETE finds no row. It writes its activity feed in a second
-    # transaction, and the size of a new repository in a third.
+    # Gitea 1.25.5 lowers both counts of stars even if its DELETE finds no row, and misses one of two comments in its
+    # count. It writes its activity feed in a second transaction, and the size of a new repository in a third.
     "gitea": {
         "DELETE /api/v1/user/starred/tester/*, race: repository, user": 3,
-        "missing: action": 1,
-        "POST /api/v1/user/repos, half done: action, repository": 3,
+        "POST /api/v1/repos/tester/*/issues/*/comments, race: issue": 1,
+        "POST /api/v1/user/repos, half done: action, repository": 4,
+        "missing: action": 4,
         "POST /api/v1/repos/tester/*/issues, half done: action": 2,
         "POST /api/v1/repos/tester/*/issues/*/comments, half done: action": 2,
     },
