@@ -60,11 +60,20 @@ def proven_names(runs: Sequence[ReferenceRun]) -> Iterator[ProcessName]:
                     yield name
 
 
+def written_words(old: Cell, new: Cell) -> list[str]:
+    """Return the words of a cell that could be a name.
+
+    Of a number that replaces another, that is the step. A stock level drifts between restarts too, but its step stays.
+    """
+    if isinstance(old, float) and isinstance(new, float):
+        return [f"{new - old:+.6f}"]
+    return str(new).split() if isinstance(new, str | float) else []
+
+
 def _words_by_position(run: ReferenceRun) -> defaultdict[ProcessName, set[str]]:
     words = defaultdict(set)
     for change in run.changes:
-        for path, (_old, new) in change.cells.items():
-            if isinstance(new, str | float):
-                for position, word in enumerate(str(new).split()):
-                    words[ProcessName(run.requests[0], change.table, path, position)].add(word)
+        for path, (old, new) in change.cells.items():
+            for position, word in enumerate(written_words(old, new)):
+                words[ProcessName(run.requests[0], change.table, path, position)].add(word)
     return words

@@ -21,6 +21,7 @@ from math import floor, log10
 from typing import NamedTuple
 
 from chaosctl.applications.records.trials import Cell, Moment
+from chaosctl.applications.reference.process_names import written_words
 from chaosctl.applications.reference.rows import DAY_S, TOLERANCE_S, WORD
 
 Pair = tuple[Cell, Cell]
@@ -55,7 +56,7 @@ def projections_for(cells_by_run: Sequence[Sequence[Pair]], process_names: Colle
     times = _KnownTimes(cells_by_run)
     if all(_by_months(old, new) for old, new in pairs):
         yield Projection(_by_months, is_exact=True)
-    if not any(word in process_names for _old, new in pairs for word in str(new).split()):
+    if not any(word in process_names for old, new in pairs for word in written_words(old, new)):
         # A shared counter may have the same value in all runs, and drift later. So its difference comes first.
         yield Projection(times.by_difference, is_exact=True)
         yield Projection(times.by_value, is_exact=True)

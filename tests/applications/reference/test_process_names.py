@@ -80,3 +80,24 @@ def test_harm_is_no_name(notes):
     harmed = restarted(shop(10, 10), *notes)
     assert not passes(harmed, 5, CANCEL)
     assert not passes(told(shop(10, 10), harmed), 5, PAY)
+
+
+@pytest.mark.parametrize(
+    ("steps", "later", "is_right"),
+    [
+        ([(96, 100), (92, 96), (84, 88), (84, 88)], (70, 74), True),
+        ([(96, 100), (92, 96), (84, 88), (84, 88)], (70, 78), False),
+        ([(0, 17), (0, 42), (0, 58), (0, 58)], (0, 99), True),
+    ],
+    ids=["stock", "stock raised twice", "process ID"],
+)
+def test_a_number_that_drifts_between_restarts_is_a_name_only_if_its_step_changes(steps, later, is_right):
+    usual, *after_restarts = ([changed("items", value=step)] for step in steps)
+    run = app(usual)
+    series = [
+        ReferenceRun(requests=[PAY], answers=[OK], changes=changes, begins_series=number == 0)
+        for number, changes in enumerate(after_restarts)
+    ]
+    run = replace(run, reference_runs=(*run.reference_runs, *series))
+    verdict = run.fault([changed("items", value=later)], reference_run_count=6).verdict()
+    assert (verdict == "pass") == is_right
