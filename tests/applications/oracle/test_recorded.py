@@ -113,6 +113,12 @@ def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     assert verdict_of(suspects) == ("fail" if CAUSES[name] else "pass")
 
 
+def test_a_row_for_each_attempt_of_a_worker_fails_no_race_that_makes_it_try_again():
+    suspects = suspects_in("attempt-rows")
+    assert verdict_of(suspects) == "unknown"
+    assert {"job_runs.try_no", "payouts.tries"} <= {name for each in suspects for name in each.symptom.names}
+
+
 @pytest.mark.parametrize("name", MATTERS)
 def test_a_bug_that_looks_like_bookkeeping_is_a_question_that_names_it(name):
     suspects = suspects_in(name)

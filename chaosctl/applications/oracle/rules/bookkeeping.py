@@ -175,11 +175,9 @@ def _is_own_row(row: Change, analysis: TrialAnalysis) -> bool:
 
 def _is_certain(row: Change, expected: Change, path: str, analysis: TrialAnalysis) -> bool:
     """Return whether another value at this path is wrong whatever the column means."""
-    trial = analysis.trial
-    may_cause_retry = trial.has_broken_something or trial.until or trial.hold.timed_out_call
     values = new_value(row, path), new_value(expected, path)
     are_texts = all(value in (None, "") or is_text(value) for value in values)
-    return not (may_cause_retry or are_texts) or _is_state(row, expected, path, analysis)
+    return not (analysis.may_cause_retry or are_texts) or _is_state(row, expected, path, analysis)
 
 
 def _is_state(row: Change, expected: Change, path: str, analysis: TrialAnalysis) -> bool:

@@ -87,6 +87,8 @@ class TrialAnalysis:
         self.request = self.warm_up.request(trial.requests[0])
         self.scope = reference.scope(trial.requests)
         self.is_retried = not trial.race and len(trial.answers) > 1
+        self.may_cause_retry = bool(trial.has_broken_something or trial.until or trial.hold.timed_out_call)
+        """Whether the programs have a reason to try their work again. A plain race gives them none."""
         self.comparison = self.scope.comparison("twice" if self.is_retried else trial.race)
         self.actual = self.scope.own(trial.changes)
         """The changes that the requests of the trial have made."""
@@ -324,6 +326,8 @@ class TrialAnalysis:
     def _work_of_other_attempts(self, request: str) -> Iterator[tuple[int, list[Change]]]:
         """Yield how many attempts may be done if one of this request has aborted, each time with their changes."""
         trial = self.trial
+        if trial.race and self.may_cause_retry:
+            yield from ((2, changes) for ending, changes in self._allowed_endings() if ending is not Ending.ONE_FAILS)
         if trial.race == "together":
             rival = 1 - trial.requests.index(request)
             if rival_first := self.baseline([trial.requests[rival], request], trial.race):
