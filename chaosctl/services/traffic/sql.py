@@ -160,6 +160,8 @@ def _describe_statement(tokens: list[str]) -> Statement:
     reads = frozenset(
         _clean_name(tokens[index]).lower() for index in _table_indexes(words) if words[index] not in own_names
     )
+    if _LOOKS_FOR_CONFLICT.search(text):  # What such an insert does depends on the rows that are there.
+        reads |= statement.writes
     return statement._replace(reads=reads, locks=bool(_LOCK.search(text)))
 
 
@@ -255,7 +257,8 @@ def _is_comparison(words: list[str], from_index: int) -> bool:
     return words[from_index - 1] == "DISTINCT" and words[from_index - 2] in ("IS", "NOT")
 
 
-# These two search the words of a statement, joined by spaces.
+# These three search the words of a statement, joined by spaces.
+_LOOKS_FOR_CONFLICT = re.compile(r" ON (?:CONFLICT|DUPLICATE KEY) |^INSERT (?:\w+ )?IGNORE INTO ")
 _COMMON_TABLE_NAME = re.compile(r"(?:WITH|RECURSIVE|,) (\S+) (?:\( [^()]*\) )?AS (?:NOT )?(?:MATERIALIZED )?\(")
 _LOCK = re.compile(
     r"^LOCK | FOR (?:NO KEY |KEY )?(?:UPDATE|SHARE)\b| LOCK IN SHARE MODE"
