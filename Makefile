@@ -67,6 +67,7 @@ docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs
 	$(BIN)/python scripts/write_reference.py
 	$(BIN)/python scripts/write_tables.py
 	$(BIN)/python scripts/draw_report.py
+	$(BIN)/python scripts/record_play.py
 
 .PHONY: lock coverage site wheel
 lock: | $(VENV)  ## Lock the versions for development and CI, after a change of pyproject.toml. UPGRADE=1 takes the newest.

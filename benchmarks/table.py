@@ -19,6 +19,7 @@ SCRIPTS = (
     "http_load",
     "linearizability",
     "long_histories",
+    "play",
     "simulator",
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.

@@ -36,6 +36,7 @@ PACKAGES = (
     "reports",
     "services",
     "applications",
+    "play",
     "cli",
 )
 """From the bottom to the top. Each imports only itself and those before it."""
@@ -151,7 +152,8 @@ print(*sys.modules)
 def test_a_simulated_run_and_its_reports_load_only_the_core() -> None:
     modules = subprocess.check_output([sys.executable, "-c", SIMULATE_AND_LIST_MODULES], text=True).split()
     assert "chaosctl.reports.html.index" in modules
-    assert [name for name in modules if name.startswith(("chaosctl.services", "chaosctl.applications"))] == []
+    above_core = "chaosctl.services", "chaosctl.applications", "chaosctl.play", "http.server"
+    assert [name for name in modules if name.startswith(above_core)] == []
 
 
 @pytest.mark.parametrize("name", ["api.py", "pytest_plugin.py"])

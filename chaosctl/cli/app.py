@@ -28,6 +28,7 @@ COMMAND_GROUPS = {
         "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
         "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
         "run": CommandEntry("run:run", "Run experiments. Exit with 0 if they end as expected."),
+        "play": CommandEntry("play:play", "Break a cluster by hand in the browser, and keep that as a test."),
         "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),
         "list": CommandEntry("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
     },

@@ -76,11 +76,17 @@ def is_starting_point(name: str) -> bool:
     return (experiments_folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
 
 
+def starting_point(folder: str) -> str | None:
+    """Return the built-in experiment to start with in a folder, such as that of a pattern. None if there is none."""
+    return next(
+        (name for name in experiment_names() if name.startswith(f"{folder}/") and is_starting_point(name)), None
+    )
+
+
 def _no_match_hint(path: Path, requested_name: str, built_in_names: list[str]) -> str:
     """Return advice for a name that matches nothing. It may be a folder of built-in experiments, or misspelt."""
-    for name in built_in_names:
-        if name.startswith(f"{requested_name}/") and is_starting_point(name):
-            return f"Start with {name}."
+    if name := starting_point(requested_name):
+        return f"Start with {name}."
     closest = _closest_name(path, requested_name, built_in_names)
     return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."
 

@@ -158,6 +158,13 @@ class Schedule:
         if planned in self._armed:
             planned.why_not_started = self._armed.pop(planned).why_not_fired()
 
+    def cancel(self, planned: PlannedFault) -> None:
+        """End a fault. If it has not started, forget it, so that the recording does not say that it never happened."""
+        self.withdraw(planned)
+        self.end_hold(planned)
+        if not planned.occurrence_count:
+            self._planned.remove(planned)
+
     def end_hold(self, planned: PlannedFault) -> None:
         """End a fault that has no timer, such as one that has held a message back (`PlannedFault.hold`)."""
         for occurrence in list(self._active.values()):

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.runner.plan import Plan
-from chaosctl.support.errors import ExitCode
+from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, MissingRequirement, RunError
 
 
 class RunResult(msgspec.Struct, frozen=True):
@@ -39,6 +39,21 @@ class SavedRun(msgspec.Struct, frozen=True):
     folder: Path
     exit_code: ExitCode
     interrupted: bool
+
+
+class Failed(msgspec.Struct, frozen=True, tag=True):
+    """Why a run could not finish, as its process tells the one that has started it."""
+
+    error: str
+    exit_code: int = RunError.exit_code
+
+    @property
+    def first_line(self) -> str:
+        return self.error.partition("\n")[0].removesuffix(".")
+
+    def as_exception(self) -> ChaosctlError:
+        kinds: dict[int, type[ChaosctlError]] = {kind.exit_code: kind for kind in (BadInput, MissingRequirement)}
+        return kinds.get(self.exit_code, RunError)(self.error)
 
 
 class RunStatus(msgspec.Struct):

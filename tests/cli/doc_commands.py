@@ -25,6 +25,7 @@ INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
+    "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install '.[cluster]'": INSTALLS,
     "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
@@ -52,6 +53,15 @@ class DocCommand:
     @property
     def words(self) -> list[str]:
         return shlex.split(self.text)
+
+
+FIRST_EXAMPLES = (
+    DocCommand("chaosctl new service"),
+    DocCommand("chaosctl run kvd.toml", exit_code=1),
+    DocCommand("chaosctl new application"),
+    DocCommand("chaosctl explore tickets.toml", exit_code=1),
+)
+"""With these, the pages begin to which the README sends a reader who has a system to test."""
 
 
 def find_commands(page: Path) -> list[DocCommand]:

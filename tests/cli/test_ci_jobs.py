@@ -1,4 +1,4 @@
-"""The CI jobs of the README and docs/ci.md work in a project that is not ours.
+"""The CI jobs of docs/ci.md work in a project that is not ours.
 
 `run_action` stands in for GitHub. It runs the scripts of action.yml, and imitates the two actions that it uses.
 """
@@ -88,8 +88,8 @@ def write_experiments(folder):
 
 @pytest.mark.thorough
 @pytest.mark.processes
-def test_the_job_of_the_readme_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
-    inputs = inputs_on(ROOT / "README.md") | {"options": "--simulate\n--set description=$(>injected)"}
+def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
+    inputs = inputs_on(PAGE) | {"options": "--simulate\n--set description=$(>injected)"}
     project = tmp_path / "their project"
     write_experiments(project / inputs["experiments"])
 

@@ -19,6 +19,7 @@ from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
+from chaosctl.play.game import Game
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
@@ -209,6 +210,9 @@ def test_commands_exit_as_documented(page, checkout):
             subprocess.run([program, *words], check=True)
             continue
         assert program == "chaosctl", f"{command.text}: run it here, or give the reason in NOT_RUN"
+        if words[0] == "play":  # It would wait for a player. tests/play/test_guide.py makes the moves of the guide.
+            Game(words[1], [], on_processes=False)
+            continue
         arguments = words if IS_FULL else fast_version(words)
         if not IS_FULL and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
             arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]

@@ -13,10 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.play.server import FILES
 from chaosctl.services.servers.system import load_system
 from scripts.write_tables import save_files
-from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
+from tests.cli.doc_commands import FIRST_EXAMPLES, NOT_RUN, fast_version, find_commands
 from tests.conftest import IS_FULL, is_undecided
+from tests.play.player import playing
 
 ROOT = Path(__file__).parents[2]
 
@@ -47,13 +49,17 @@ def chaosctl(environment, monkeypatch):
 
 
 @pytest.mark.scaled
-def test_commands_of_the_readme_need_no_checkout(chaosctl):
+def test_commands_of_the_readme_need_no_checkout(chaosctl, environment):
     """CI only validates the experiments that need real time. `make conformance` runs them."""
     if install_command := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(install_command)
     save_files(ROOT / "README.md", Path())
-    for command in dict.fromkeys(find_commands(ROOT / "README.md")):
+    for command in dict.fromkeys([*find_commands(ROOT / "README.md"), *FIRST_EXAMPLES]):
         if command.text in NOT_RUN:
+            continue
+        if command.words[1] == "play":
+            with playing(*command.words[2:], program=[environment / "bin/chaosctl"]) as player:
+                assert all(player.request(name) for name in FILES)
             continue
         words = command.words[1:] if IS_FULL else fast_version(command.words[1:])
         result = chaosctl(*words)

@@ -20,7 +20,7 @@ from uv import find_uv_bin
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.process_tree import kill_and_clear
 from scripts.write_tables import save_files
-from tests.cli.doc_commands import DocCommand, find_commands
+from tests.cli.doc_commands import FIRST_EXAMPLES, DocCommand, find_commands
 from tests.environments.confine import CONFINE, why_not_confinable
 
 ROOT = Path(__file__).parents[2]
@@ -130,9 +130,10 @@ def _commands(place: Place, with_tests: bool) -> Iterator[DocCommand]:
         yield DocCommand("make --touch .venv/.installed .venv/.developer")
         yield DocCommand("chaosctl run --help")
 
-    readme = list(dict.fromkeys(find_commands(ROOT / "README.md")))
-    (search,) = (command for command in readme if "explore" in command.words and command.exit_code == 1)
-    for command in readme[: readme.index(search) + 1]:
+    *_, search = FIRST_EXAMPLES
+    for command in dict.fromkeys([*find_commands(ROOT / "README.md"), *FIRST_EXAMPLES]):
+        if "play" in command.text or command.text == "make site":  # These need a player, or a browser.
+            continue
         if command.text != "make test" or with_tests:
             yield command
         elif not place.has_lowest_versions:

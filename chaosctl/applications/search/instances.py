@@ -26,7 +26,8 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
 from chaosctl.applications.records.encoding import decode, encode
-from chaosctl.applications.search.instance import PULSE_S, Failed, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.applications.search.instance import PULSE_S, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.runner.result import Failed
 from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
 from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
 from chaosctl.services.linux.programs import python_command

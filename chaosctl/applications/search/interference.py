@@ -9,14 +9,12 @@ import time
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.search.bookkeeping import Bookkeeper
-from chaosctl.applications.search.instance import (
-    Failed,
-    Up,
-)
+from chaosctl.applications.search.instance import Up
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.schedule import Schedule
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.applications.search.worker import Worker
+from chaosctl.runner.result import Failed
 
 
 class InterferenceGuard:

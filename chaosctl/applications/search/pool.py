@@ -20,18 +20,10 @@ from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
-from chaosctl.applications.search.instance import (
-    MAX_CACHE_BYTES,
-    Adopt,
-    Failed,
-    Job,
-    Learn,
-    Report,
-    Started,
-    Up,
-)
+from chaosctl.applications.search.instance import MAX_CACHE_BYTES, Adopt, Job, Learn, Report, Started, Up
 from chaosctl.applications.search.instances import Cluster, Ended, LocalInstance, unpack
 from chaosctl.applications.search.worker import TrialResult, Worker
+from chaosctl.runner.result import Failed
 from chaosctl.support.errors import BadInput
 
 MAX_FAILURES = 5

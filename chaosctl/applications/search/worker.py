@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.search.instance import Done, Failed, Finish, Try, Up
+from chaosctl.applications.search.instance import Done, Finish, Try, Up
 from chaosctl.applications.search.instances import Instance
+from chaosctl.runner.result import Failed
 
 
 class TrialResult(NamedTuple):

@@ -91,10 +91,10 @@ class RunFolder:
         for node, text in status.stderr.items():
             self._stderr_log(node).write_text(text, encoding="utf-8")
 
-    def write_findings(self, metrics: RunMetrics, verdict: VerdictDocument, *, is_instance: bool) -> None:
+    def write_findings(self, metrics: RunMetrics, verdict: VerdictDocument) -> None:
         """Write metrics.json and the verdict. An instance of a search leaves verdict.json to that search."""
         layout.write_json(self.path / layout.METRICS_FILE, metrics.as_json())
-        layout.write_json(self.path / (layout.INSTANCE_FILE if is_instance else layout.VERDICT_FILE), verdict)
+        layout.write_json(self.path / (layout.INSTANCE_FILE if self.plan.is_instance else layout.VERDICT_FILE), verdict)
 
     @contextmanager
     def saving_on_error(self, recorder: Recorder, status: RunStatus) -> Iterator[None]:

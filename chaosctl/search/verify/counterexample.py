@@ -141,7 +141,7 @@ def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> 
         write_json(folder.path / STEPS_FILE, run.steps)
         folder.write_status(RunStatus(recording.info.load_end_ns, recording.info.end_ns, complete=True))
         verdict = decide.judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
-        folder.write_findings(RunMetrics(), verdict, is_instance=False)
+        folder.write_findings(RunMetrics(), verdict)
     return folder.path, verdict
 
 

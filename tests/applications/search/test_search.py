@@ -15,10 +15,11 @@ from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.search import bookkeeping, pool, schedule, search
-from chaosctl.applications.search.instance import Done, Failed, Finish, Job, Try, Up, Waiting
+from chaosctl.applications.search.instance import Done, Finish, Job, Try, Up, Waiting
 from chaosctl.applications.search.instances import Ended
 from chaosctl.applications.search.resume import changes_between
 from chaosctl.applications.search.sharing import Shares
+from chaosctl.runner.result import Failed
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import RunError
 from tests.applications.oracle.recordings import CRASH, RESET, table_of

@@ -61,6 +61,33 @@ class StoredRows(Generic[Row]):
         return read_rows(self.path, self.row_type)
 
 
+class GrowingLog(Generic[Row]):
+    """Follows the log of a run that is still going on, as `tail -f` does."""
+
+    def __init__(self, path: Path, row_type: type[Row]) -> None:
+        self._path = path
+        self._decoder = msgspec.json.Decoder(row_type, dec_hook=decode_fault)
+        self._offset = 0
+
+    def new_rows(self) -> list[Row]:
+        """Return the rows of the flushes that have ended since the last call."""
+        with self._path.open("rb") as file:
+            file.seek(self._offset)
+            unread = file.read()
+        self._offset += len(unread)
+        lines = b""
+        if not _is_compressed(self._path):
+            lines, _newline, unread = unread.rpartition(b"\n")
+        while _is_compressed(self._path) and unread:
+            member = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)  # With the header of gzip.
+            text = member.decompress(unread)
+            if not member.eof:
+                break
+            lines, unread = lines + text, member.unused_data
+        self._offset -= len(unread)
+        return self._decoder.decode_lines(lines)
+
+
 def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
     """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
 

@@ -1,0 +1,100 @@
+"""`chaosctl play`: break a cluster by hand in the browser. Afterwards, save the game, and report it as `run` does."""
+
+import io
+import os
+import signal
+import sys
+import threading
+import webbrowser
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.console import Console
+
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.cli.options import ExperimentName, Overrides, Results
+from chaosctl.cli.output import print_notice
+from chaosctl.cli.run import recorded_command
+from chaosctl.play.engine import Engine
+from chaosctl.play.game import Game
+from chaosctl.play.live import Live
+from chaosctl.play.server import Result, Server
+from chaosctl.play.simulated import Simulated
+from chaosctl.reports.commands import run_command
+from chaosctl.reports.story import story_of
+from chaosctl.reports.terminal import full, screen
+from chaosctl.support.errors import ChaosctlError, ExitCode
+from chaosctl.support.text import printable
+
+Port = Annotated[
+    int, typer.Option(min=0, max=65535, metavar="NUMBER", help="Listen on this port, for an SSH tunnel. Default: any")
+]
+
+
+def play(
+    experiment: ExperimentName,
+    *,
+    processes: Annotated[bool, typer.Option("--processes", help="Run a pattern on real processes.")] = False,
+    port: Port = 0,
+    overrides: Overrides = None,
+    results: Results = Path("results"),
+) -> None:
+    """Break a cluster by hand in the browser, and keep that as a test.
+
+    EXPERIMENT is the name of a pattern, a built-in experiment, or the file of your own pattern or service. Your moves
+    replace its faults. At the end, chaosctl saves them in a new file, and reports as `run` does.
+
+    Example: chaosctl play split-brain
+    """
+    game = Game(experiment, overrides or [], on_processes=processes)
+    with Server(port) as server, recorded_command(results, experiment) as command:
+        engine = Simulated(game, results) if game.is_simulated else Live(game, results)
+        server.start(engine)
+        result = Result("NO VERDICT", "chaosctl has stopped. The terminal says why.")
+        try:
+            with _ending_at_signals(engine):
+                print_notice(f"Play at {server.address}\nTo end the game, press Finish there, or Ctrl-C here.")
+                _open_browser(server.address)
+                engine.play()
+            with suppress(OSError):  # The terminal may be closed.
+                print_notice("Healing the faults, and judging the game.")
+            run = read_run(engine.finish())
+            command.add(run.folder)
+            result = _result_of(run, game, results)
+        except ChaosctlError as error:
+            result = Result("NO VERDICT", "\n".join(map(printable, str(error).splitlines())))
+            raise
+        finally:
+            server.stop(result)
+    screen.render(run, full.standard_console())
+    typer.echo(f"\nSaved the game in {printable(str(game.file))}. Repeat it, also in CI: {result.command}")
+    raise typer.Exit(run.verdict.exit_code if run.verdict else ExitCode.RUN_ERROR)
+
+
+def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
+    console = Console(width=full.MAX_TEXT_WIDTH, file=(report := io.StringIO()), color_system=None, highlight=False)
+    screen.render(run, console)
+    command = run_command(game.file, *["--simulate"] * game.is_simulated, results=results)
+    return Result(story_of(run).label, report.getvalue(), game.file.read_text(encoding="utf-8"), command)
+
+
+@contextmanager
+def _ending_at_signals(engine: Engine) -> Iterator[None]:
+    """Let Ctrl-C, SIGTERM or a closed terminal end the game as its button does. The game is over after the block."""
+    numbers = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)]
+    previous = {number: signal.signal(number, lambda *_: engine.end()) for number in numbers}
+    try:
+        yield
+    finally:
+        engine.end()
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+
+
+def _open_browser(address: str) -> None:
+    """Open the page if there is a screen. Without one, Python would start a text browser in the terminal."""
+    if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):
+        threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()  # It may wait for the browser.

@@ -1,0 +1,123 @@
+"""The child process of a game on real processes: an ordinary run, whose `Driver` takes its faults from stdin.
+
+Both directions have one JSON object per line:
+
+    play      Job          Change ... Change    Finish
+    child         Begun                                  Failed, if the run could not finish
+
+If stdin ends, `chaosctl play` has been killed. The run then stops as after Ctrl-C, which leaves no process behind.
+"""
+
+import io
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
+
+from chaosctl.experiment.load import load
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.plan import PlannedFault
+from chaosctl.faults.row import decode_fault
+from chaosctl.faults.schedule import Schedule
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import plan_of
+from chaosctl.runner.result import Failed
+from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.support import progress
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError
+
+
+class Job(msgspec.Struct):
+    """The text of an experiment, and the file by which its paths are resolved."""
+
+    text: str
+    file: str
+    results: str
+
+
+class Change(msgspec.Struct, tag=True):
+    """Start the fault with this table, and end those with these names."""
+
+    start: dict[str, Any] | None
+    ends: tuple[str, ...]
+
+
+class Finish(msgspec.Struct, tag=True):
+    """End all faults at this run time, and judge the run."""
+
+    end_ns: int
+
+
+class Begun(msgspec.Struct, tag=True):
+    """The system has started. `zero_ns` is its time 0 on the monotonic clock, which all processes share."""
+
+    folder: str
+    zero_ns: int
+
+
+@dataclass
+class Player:
+    """The `Driver`."""
+
+    orders: "queue.SimpleQueue[Change | Finish]"
+    report: Callable[[Begun], None]
+    deployment: Deployment
+    schedule: Schedule
+
+    async def run(self) -> None:
+        clock, members = self.deployment.parts.clock, self.deployment.parts.members
+        folder = members.data_directory(members.names[0]).parents[2]
+        self.report(Begun(str(folder), time.monotonic_ns() - clock.now_ns()))
+        faults: dict[str, PlannedFault] = {}
+        while isinstance(order := await trio.to_thread.run_sync(self.orders.get, abandon_on_cancel=True), Change):
+            if order.start:
+                faults[order.start["name"]] = self.schedule.add(decode_fault(Fault, order.start))
+            for name in order.ends:
+                self.schedule.cancel(faults.pop(name))
+        for fault in faults.values():
+            if not fault.occurrence_count:  # A crash that still waits for its step.
+                self.schedule.cancel(fault)
+        await clock.sleep_until(order.end_ns)
+
+
+def main() -> None:
+    """Read the job from stdin, and run it."""
+    lines = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
+    reports = os.dup(sys.stdout.fileno())
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The user's code may print.
+
+    def report(message: Begun | Failed) -> None:
+        with suppress(BrokenPipeError), open(reports, "wb", closefd=False) as output:
+            output.write(msgspec.json.encode(message) + b"\n")
+
+    orders: queue.SimpleQueue[Change | Finish] = queue.SimpleQueue()
+    try:
+        job = msgspec.json.decode(lines.readline(), type=Job)
+        threading.Thread(target=_read_orders, args=(lines, orders), daemon=True).start()
+        with converting_errors():
+            with progress.warnings_to(lambda _text: None):  # `chaosctl play` has shown them.
+                plan = plan_of(load(job.text, catalogue(), file=job.file), Path(job.file), seed=None, simulate=False)
+            make_driver = partial(Player, orders, report)
+            run_on_processes(replace(plan, has_open_end=True), Path(job.results), make_driver=make_driver)
+    except ChaosctlError as error:
+        report(Failed(str(error), error.exit_code))
+
+
+def _read_orders(lines: Iterable[bytes], orders: "queue.SimpleQueue[Change | Finish]") -> None:
+    for line in lines:
+        with suppress(msgspec.DecodeError):  # The sender was killed in the middle of a line.
+            orders.put(msgspec.json.decode(line, type=Change | Finish))
+    os.kill(os.getpid(), signal.SIGTERM)

@@ -1,0 +1,95 @@
+"""What the server needs of a game that runs, whether in simulation or on processes."""
+
+import time
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from chaosctl.analysis.history.files.recorder import Rows
+from chaosctl.play.game import Command, Game, Refused
+from chaosctl.support.units import NS_PER_S
+
+MAX_STARTUP_NS = 3 * NS_PER_S
+"""After this time, a player may break even a system that has served nobody yet."""
+
+
+class Control(msgspec.Struct, forbid_unknown_fields=True):
+    """A wish of the player about time. `value` is the speed, or the run time to go back to, in seconds."""
+
+    action: Literal["pause", "step", "speed", "rewind", "undo"]
+    value: float = 0.0
+
+
+class Forecast(msgspec.Struct):
+    """The verdict on the file that would be saved if the player finished at `time_ns`."""
+
+    time_ns: int
+    end_ns: int
+    """When its faults heal. That is later if the last one has only just started."""
+    verdict: str
+    why: str
+    metrics: str
+    """What even a pass has cost, such as "availability 40 %"."""
+
+
+class Engine:
+    """Runs a game. `play` and `finish` are called in the main thread, and the rest by the server, one at a time."""
+
+    max_length_ns: int
+    """The run time at which a game ends by itself."""
+
+    def __init__(self, game: Game, results: Path) -> None:
+        self.game = game
+        self.results = results
+        self.rows = Rows([], [], [], [])
+        """They reach beyond `now_ns`, so that it is known when each message will arrive."""
+        self.now_ns = 0
+        self.speed = 1.0
+        self.is_paused = False
+        self.forecast: Forecast | None = None
+        self.is_over = False
+        self.watched_s = time.monotonic()
+        """When the page last asked for a picture."""
+
+    @property
+    def waits_for(self) -> str:
+        """Why time stands still although the player has not paused it, or ""."""
+        raise NotImplementedError
+
+    @property
+    def moves_until_ns(self) -> int:
+        """The time of the last move that counts as made."""
+        return self.now_ns
+
+    def play(self) -> None:
+        """Produce rows until the game `is_over`. Raises ChaosctlError if the system cannot run."""
+        raise NotImplementedError
+
+    def finish(self) -> Path:
+        """Save the game, heal its faults, and return the folder of the judged run. Raises ChaosctlError."""
+        raise NotImplementedError
+
+    def end(self) -> None:
+        """Make `play` return. A signal handler may call this, so it takes no lock."""
+        self.is_over = True
+
+    def advance(self) -> None:
+        """Let time pass, because the page wants the next picture."""
+        self.watched_s = time.monotonic()
+        if self.now_ns >= self.max_length_ns:
+            self.end()
+
+    def move(self, command: Command) -> None:
+        """Make a move now. Raises Refused."""
+        raise NotImplementedError
+
+    def control(self, control: Control) -> None:
+        """Change how time passes. Raises Refused."""
+        raise NotImplementedError
+
+    def require_start(self) -> None:
+        """Raise Refused until a client has been served, because an earlier fault would make the verdict unknown."""
+        has_served = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
+        if not (has_served or self.now_ns >= MAX_STARTUP_NS):
+            raise Refused("The cluster is still starting. Try again when it has served its first client.")

@@ -1,0 +1,396 @@
+"""The moves of a player, and the experiment file that they make.
+
+A move starts a fault on named nodes, or ends some. A click on "Crash" at 1.2 s and one on "Restart" at 2 s become:
+
+    [[faults]]
+    name = "crash-n2"
+    kind = "crash"
+    target = "n2"
+    at = "1.2s"
+    duration = "800ms"
+
+The file is the original one without its faults and its expected verdict. Every move passes the ordinary loader, so a
+game can do only what a file can do.
+"""
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.experiment import library
+from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.dump import dump_tables
+from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
+from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.faults.row import FaultRow
+from chaosctl.faults.wording import is_or_are, name_nodes
+from chaosctl.reports.formatting import join_nonempty
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import plan_of
+from chaosctl.runner.subjects import subject_of
+from chaosctl.services.experiment.application_model import ApplicationExperiment
+from chaosctl.support import masking, progress
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import safe_name, shell_argument, space_units
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.user_code import is_user_file
+
+RATE = 10
+"""Operations per second. At this rate, the eye can follow them, and a simulation soon catches up after a move."""
+
+LATENCY = "10ms"
+"""Of a simulated link. At the usual 1 ms, an election is over before anybody has seen it."""
+
+SLOW_S = 0.1
+"""What a slow node adds to each message on a local network."""
+
+PLAY_ON_NS = NS_PER_S
+"""A game lasts at least this long after its last fault has started, so that the fault has an effect."""
+
+MAX_MOVES = 200
+
+KEYS_OF_MOVES = ("name", "description", "duration", "faults", "stepwise")
+"""The game writes these itself."""
+
+DROPPED_KEYS = {
+    "": ("swarm", "verify", "generated"),
+    "workload": ("script", "stages", "partition_writes"),
+    "expect": ("verdict", "violates"),
+}
+"""By table. They are about the faults and the times of the original file."""
+
+Action = Literal["crash", "pause", "isolate", "slow", "cut", "split", "arm", "restart", "heal", "end"]
+
+
+class Refused(Exception):
+    """A move would have no effect, or is not possible. The text tells the player why."""
+
+
+class Command(msgspec.Struct, forbid_unknown_fields=True):
+    """What the player asks for. `name` is the step of "arm", or the fault of "end"."""
+
+    action: Action
+    nodes: list[str] = []
+    name: str = ""
+
+
+class Fault(NamedTuple):
+    """A fault of the player, with its table for `[[faults]]` but without times."""
+
+    name: str
+    words: str
+    """What it does while it lasts, such as "n2 is down"."""
+    table: TomlTable
+    state: Literal["down", "paused", "slow", ""] = ""
+    nodes: frozenset[str] = frozenset()
+    """Those that it puts into that state."""
+    cuts: frozenset[frozenset[str]] = frozenset()
+
+    @property
+    def is_armed(self) -> bool:
+        """Whether it starts at a step of the protocol, and not at once."""
+        return "when" in self.table
+
+    @property
+    def armed_words(self) -> str:
+        """What an armed one does until it starts."""
+        [(kind, name)] = self.table["when"].items()
+        return f"{name_nodes(sorted(self.nodes))} will crash at the next {kind} {name}"
+
+
+class Move(NamedTuple):
+    """Starts a fault, ends others, or both. Each move has a millisecond of its own."""
+
+    time_ns: int
+    start: Fault | None
+    ends: tuple[str, ...] = ()
+
+
+class Step(NamedTuple):
+    """A message or an event of a pattern, for which a crash can wait."""
+
+    label: str
+    when: dict[str, str]
+
+
+class Game:
+    """An experiment with the moves so far. Raises BadInput if it cannot be played.
+
+    Several methods take the rows of faults.jsonl, because only those tell when an armed crash has happened.
+    """
+
+    def __init__(self, experiment: str, overrides: Sequence[str], *, on_processes: bool) -> None:
+        self.moves: list[Move] = []
+        """Each change replaces the list, so that another thread can tell whether it has changed."""
+        source, text, self._stem = _find(experiment)
+        original = load(text, catalogue(), file=str(source), overrides=overrides)
+        if isinstance(original, ApplicationExperiment):
+            raise BadInput(
+                f"{source}: an application cannot be played, because its bugs need a fault at one exact message. "
+                f"To try them all, use: chaosctl explore {shell_argument(source)}"
+            )
+        self.is_simulated = not (on_processes or subject_of(original).why_not_simulated(source))
+        first_plan = plan_of(original, source, seed=None, simulate=self.is_simulated)
+
+        # The file must lie beside the original, because it names programs by their relative paths.
+        is_built_in = bool(library.built_in_name(source))
+        self._folder = Path() if is_built_in or source.is_fifo() else source.parent
+        if not os.access(self._folder, os.W_OK):
+            raise BadInput(f"the game could not be saved, because {self._folder.resolve()} is read-only.")
+        self.file = next(file for file in self._file_names() if not file.exists())
+        tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
+        if is_built_in:  # They show its lesson, whereas those of a user say what the system must achieve.
+            tables.get("expect", {}).pop("thresholds", None)
+        self._data = self._without_plan(tables, overrides, first_plan)
+
+        self.plan = self.plan_until(10 * NS_PER_S, [])
+        """Tells what does not depend on the moves."""
+        if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
+            self._data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
+        self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
+        self.steps = {step.label: step for step in self._steps()}
+
+    def conditions(self) -> str:
+        """Return the runtime, the load and the network, such as "simulation, 10 operations/s, links of 10 ms"."""
+        rate, latency = self.plan.experiment.workload.rate, self._data.get("network", {}).get("latency")
+        return join_nonempty(
+            ", ",
+            "simulation" if self.is_simulated else "real processes",
+            f"{rate:g} operations/s" if rate and self.info.has_clients else "",
+            f"links of {space_units(latency)}" if isinstance(latency, str) else "",
+        )
+
+    # Moves.
+
+    def make_move(self, command: Command, now_ns: int, rows: Sequence[FaultRow]) -> Move:
+        """Add a move in the next millisecond, in place of all later ones. Raises Refused, and then changes nothing."""
+        if unknown := [node for node in command.nodes if node not in self.info.nodes]:
+            raise Refused(f"There is no node {unknown[0]}.")
+        earlier = [move for move in self.moves if move.time_ns <= now_ns]
+        if len(earlier) >= MAX_MOVES:
+            raise Refused(f"A game has at most {MAX_MOVES} moves.")
+
+        active, armed = self.faults_at(now_ns, rows)
+        nodes = [node for node in self.info.nodes if node in command.nodes]
+        start, ends = None, []
+        if command.action in ("restart", "heal", "end"):
+            ends = _to_end(command, active, armed)
+        else:
+            start = self._to_start(command, nodes, active, armed)
+            taken = {move.start.name for move in earlier if move.start}
+            names = (start.name if number == 1 else f"{start.name}-{number}" for number in count(1))
+            start = start._replace(name=next(name for name in names if name not in taken))
+        if command.action == "crash":  # Otherwise the node would be paused again after its restart.
+            ends = [fault for fault in active if fault.state == "paused" and fault.nodes <= set(nodes)]
+
+        move = Move((now_ns // NS_PER_MS + 1) * NS_PER_MS, start, tuple(fault.name for fault in ends))
+        if start:
+            try:
+                self._load(self._text(NS_PER_S, [start.table]))
+            except BadInput as error:
+                raise Refused(error.diagnostics[0].what if error.diagnostics else str(error)) from error
+        self.moves = [*earlier, move]
+        return move
+
+    def faults_at(self, time_ns: int, rows: Sequence[FaultRow]) -> tuple[list[Fault], list[Fault]]:
+        """Return the faults that are active at a time, and those that are armed and still wait for their step."""
+        moves = [move for move in self.moves if move.time_ns <= time_ns]
+        ended = {name for move in moves for name in move.ends}
+        faults = [move.start for move in moves if move.start and move.start.name not in ended]
+        started = _times_of("applied", rows, time_ns)
+        armed = [fault for fault in faults if fault.is_armed and fault.name not in started]
+        return [fault for fault in faults if fault not in armed], armed
+
+    def _to_start(self, command: Command, nodes: list[str], active: list[Fault], armed: list[Fault]) -> Fault:
+        """Return the fault that a command starts. Raises Refused if that would change nothing."""
+        if not nodes:
+            raise Refused("First choose a node, with a click on it.")
+        action, names = command.action, name_nodes(nodes)
+        name, subject = f"{action}-{'-'.join(nodes)}", f"{names} {is_or_are(nodes)}"
+        target = nodes[0] if len(nodes) == 1 else nodes
+        if action in ("isolate", "cut", "split"):
+            fault = self._partition(action, nodes, name, target)
+            if fault.cuts <= {cut for each in active for cut in each.cuts}:
+                raise Refused("These links are cut already.")
+            if _nodes_in("down", active).issuperset(nodes):
+                raise Refused(f"{subject} down, so no message would be lost.")
+            return fault
+
+        for state in {"pause": ("down", "paused"), "slow": ("down", "slow")}.get(action, ("down",)):
+            if affected := [node for node in nodes if node in _nodes_in(state, active)]:
+                raise Refused(f"{name_nodes(affected)} {is_or_are(affected)} {state} already.")
+        if action == "pause":
+            return Fault(name, f"{subject} paused", {"kind": "pause", "target": target}, "paused", frozenset(nodes))
+        if action == "slow":
+            amount = duration_text(round(SLOW_S * self.plan.subject.timeouts.factor, 3))
+            table = {"kind": "delay", "target": target, "amount": amount}
+            return Fault(name, f"{subject} slow by {amount}", table, "slow", frozenset(nodes))
+        if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
+            raise Refused(f"A crash of {name_nodes(affected)} is armed already.")
+        table = {"kind": "crash", "target": target}
+        crash = Fault(f"crash-{'-'.join(nodes)}", f"{subject} down", table, "down", frozenset(nodes))
+        if action == "crash":
+            return crash
+        if command.name not in self.steps:
+            raise Refused("First choose a step of the protocol.")
+        return crash._replace(table=crash.table | {"when": self.steps[command.name].when})
+
+    def _partition(self, action: Action, nodes: list[str], name: str, target: str | list[str]) -> Fault:
+        others = [node for node in self.info.nodes if node not in nodes]
+        table: TomlTable = {"kind": "partition"}
+        if action == "cut":
+            if len(nodes) != 2:
+                raise Refused("A link has two ends. Choose two nodes, or click on the link.")
+            words, pairs = f"the link {' - '.join(nodes)} is cut", [nodes]
+            table |= {"shape": "link", "from": nodes[0], "to": nodes[1]}
+        elif action == "split":
+            words, pairs = (
+                f"{' '.join(nodes)} | {' '.join(others)}",
+                [[one, other] for one in nodes for other in others],
+            )
+            table |= {"groups": [nodes, others]}
+        else:
+            words = f"{name_nodes(nodes)} {is_or_are(nodes)} isolated"
+            pairs = [[one, other] for one in nodes for other in self.info.nodes if other != one]
+            table |= {"shape": "isolate", "target": target}
+        if not pairs:
+            raise Refused("No other node is left. Choose only the nodes of one side.")
+        return Fault(name, words, table, cuts=frozenset(map(frozenset, pairs)))
+
+    def _steps(self) -> Iterator[Step]:
+        """Yield the steps for which a crash can wait, with the key steps of the pattern first."""
+        info = self.info
+        messages = [name for name in self.plan.subject.message_types() if name not in info.periodic_messages]
+        for name in sorted(messages, key=[*info.key_messages, *messages].index):
+            yield Step(f"message {name}", {"message": name})
+        for name in info.key_events:
+            yield Step(f"event {name}", {"event": name})
+
+    # The file.
+
+    def end_ns(self, now_ns: int, rows: Sequence[FaultRow]) -> int:
+        """Return the `duration` of a game that the player ends now."""
+        moves = [move for move in self.moves if move.start and move.time_ns <= now_ns]
+        starts_ns = [0, *(move.time_ns for move in moves), *_times_of("applied", rows, now_ns).values()]
+        return (max(now_ns, max(starts_ns) + PLAY_ON_NS) // NS_PER_MS + 1) * NS_PER_MS
+
+    def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> list[TomlTable]:
+        """Return `[[faults]]` for all these moves, or for a game that ends at `until_ns`.
+
+        A crash that has waited for its step in vain is left out, because it would make the verdict unknown.
+        """
+        moves = [move for move in moves if until_ns is None or move.time_ns <= until_ns]
+        ends_ns = {name: move.time_ns for move in moves for name in move.ends}
+        tables = []
+        for move in moves:
+            if (fault := move.start) is None:
+                continue
+            start_ns = move.time_ns
+            end_ns = ends_ns.get(fault.name)
+            if fault.is_armed and (known_until_ns := end_ns or until_ns):
+                start_ns = _times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
+                if not start_ns:
+                    continue
+            table = {"name": fault.name, **fault.table, "at": _time_text(move.time_ns)}
+            tables.append(table if end_ns is None else table | {"duration": _time_text(end_ns - start_ns)})
+        return tables
+
+    def plan_until(self, end_ns: int, faults: list[TomlTable]) -> Plan:
+        """Return the plan of the file with this `duration` and these faults."""
+        return self._load(self._text(end_ns, faults))
+
+    def save(self, end_ns: int, faults: list[TomlTable]) -> None:
+        """Write that file under a free name, which is `file` afterwards. Raises RunError if that is impossible."""
+        with converting_errors(folder=self._folder):
+            for self.file in self._file_names():  # noqa: B020 - the text names its file.
+                with suppress(FileExistsError), self.file.open("x", encoding="utf-8") as output:
+                    output.write(self._text(end_ns, faults))
+                    return
+
+    def text_without_moves(self) -> str:
+        return self._text(round(self.plan.experiment.duration * NS_PER_S), [])
+
+    def _text(self, end_ns: int, faults: list[TomlTable]) -> str:
+        head = {"name": safe_name(self.file.stem), "description": "Played by hand.", "duration": _time_text(end_ns)}
+        return dump_tables(head | self._data | {"faults": faults})
+
+    def _load(self, text: str) -> Plan:
+        return plan_of(load(text, catalogue(), file=str(self.file)), self.file, seed=None, simulate=self.is_simulated)
+
+    def _file_names(self) -> Iterator[Path]:
+        stem = re.sub(r"-played(-\d+)?$", "", self._stem)
+        return (self._folder / f"{stem}-played{f'-{number}' if number > 1 else ''}.toml" for number in count(1))
+
+    def _without_plan(self, data: dict[str, Any], overrides: Sequence[str], plan: Plan) -> TomlTable:
+        """Return the tables that stay, with a load and a network that one can watch, unless `--set` says otherwise."""
+        for name, keys in DROPPED_KEYS.items():
+            table = data.get(name, {}) if name else data
+            for key in keys:
+                table.pop(key, None)
+        data = {key: value for key, value in data.items() if key not in KEYS_OF_MOVES and value != {}}
+
+        experiment = plan.experiment
+        has_no_load = experiment.workload.peak_rate == 0 and not experiment.workload.script
+        if not has_no_load and (self.is_simulated or not experiment.workload.rate):
+            data.setdefault("workload", {})["rate"] = RATE
+        apply_overrides(data, masking.mask(list(overrides)))
+        if key := next((key for key in KEYS_OF_MOVES if key in data), None):
+            raise BadInput(f"--set {key}: a game sets that itself. Change it in the saved file.")
+        data["seed"] = plan.seed
+
+        if self.is_simulated and not experiment.network.regions:
+            slower = data | {"network": {"latency": LATENCY} | data.get("network", {})}
+            with progress.warnings_to(lambda _text: None):
+                info = self._load(dump_tables(slower)).describe_run(0, 0, is_simulated=True)
+            if not (info.short_timeouts or info.timeout_warning):  # Otherwise our choice would decide the verdict.
+                return slower
+        return data
+
+
+def _find(name: str) -> tuple[Path, str, str]:
+    """Return an experiment's file, its text, and a stem for the saved file. A user's pattern gets a new file."""
+    if is_user_file(name):
+        file = Path(name)
+        return file.with_name(f"{file.stem}-played.toml"), dump_tables({"system": {"pattern": file.name}}), file.stem
+    start = None if Path(name).is_file() else library.starting_point(name)
+    file = library.find_experiment(start or name)
+    built_in = library.built_in_name(file)
+    return file, decode(read_experiment_file(file), str(file)), file.parent.name if built_in else file.stem
+
+
+def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[Fault]:
+    """Return the faults that a command ends. Raises Refused if there are none."""
+    if command.action == "end":
+        faults, why_none = [each for each in active + armed if each.name == command.name], "That fault has ended."
+    elif command.action == "heal":
+        faults, why_none = active + armed, "No fault is active."
+    else:
+        stopped = [each for each in active if each.state in ("down", "paused")]
+        faults = [each for each in stopped if not command.nodes or each.nodes.intersection(command.nodes)]
+        why_none = f"No {'chosen ' if command.nodes else ''}node is down or paused."
+    if not faults:
+        raise Refused(why_none)
+    return faults
+
+
+def _nodes_in(state: str, faults: list[Fault]) -> set[str]:
+    return {node for fault in faults if fault.state == state for node in fault.nodes}
+
+
+def _times_of(phase: str, rows: Sequence[FaultRow], until_ns: int) -> Mapping[str, int]:
+    return {row.name: row.time for row in rows if row.phase == phase and row.time <= until_ns}
+
+
+def _time_text(time_ns: int) -> str:
+    """Return a time, rounded up to a whole millisecond."""
+    return duration_text(-(-time_ns // NS_PER_MS) / 1000)

@@ -1,0 +1,150 @@
+"""Plays a game on real processes. Time cannot stop there, so a move is injected at once.
+
+The run is a child process (`driver.py`), so that drawing cannot delay its messages. The rows come from its files.
+"""
+
+import subprocess
+import sys
+import threading
+import time
+from bisect import bisect_left
+from contextlib import suppress
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.analysis.history.files import folder as layout
+from chaosctl.analysis.history.files.log_files import GrowingLog, read_rows
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.faults.row import FaultRow
+from chaosctl.play.driver import Begun, Change, Finish, Job
+from chaosctl.play.engine import Control, Engine
+from chaosctl.play.game import Command, Game, Move, Refused
+from chaosctl.runner.result import Failed
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+DRIVER_PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.play.driver import main; main()"
+"""Uses our import path. `python -m` would search the user's folder first."""
+
+LAG_NS = 250 * NS_PER_MS
+"""The picture is this far behind the run, which writes its files every 100 ms."""
+
+KEPT_MESSAGES_NS = 5 * NS_PER_S
+POLL_S = 0.05
+
+
+class Live(Engine):
+    """Follows a run in a child process, and sends it the moves."""
+
+    max_length_ns = 600 * NS_PER_S
+
+    def __init__(self, game: Game, results: Path) -> None:
+        super().__init__(game, results)
+        self._begun: Begun | None = None
+        self._failed: Failed | None = None
+        self._logs: list[GrowingLog[Any]] = []
+        # In a session of its own, it does not get the terminal's Ctrl-C. It ends when its input does.
+        self._child = subprocess.Popen(
+            [sys.executable, "-P", "-c", DRIVER_PROGRAM, *sys.path],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            start_new_session=True,
+        )
+        self._send(Job(game.text_without_moves(), str(game.file), str(results)))
+        self._reader = threading.Thread(target=self._read_reports, daemon=True)
+        self._reader.start()
+
+    @property
+    def waits_for(self) -> str:
+        return "" if self._begun else "Starting the nodes"
+
+    @property
+    def moves_until_ns(self) -> int:
+        return max([self._run_time_ns(), *(move.time_ns for move in self.game.moves)])
+
+    def play(self) -> None:
+        while not self.is_over and self._child.poll() is None and self._run_time_ns() < self.max_length_ns:
+            time.sleep(POLL_S)
+
+    def finish(self) -> Path:
+        end_ns = self.game.end_ns(self.moves_until_ns, self.rows.faults)
+        try:
+            if self._begun:
+                self._send(Finish(end_ns))
+                self._child.wait()
+        finally:  # A second Ctrl-C cuts the run short, and still keeps the game.
+            assert self._child.stdin, "it is a pipe"
+            with suppress(BrokenPipeError):
+                self._child.stdin.close()
+            self._child.wait()
+            self._reader.join()
+            if self._begun:
+                self._save(Path(self._begun.folder), end_ns)
+        if self._failed:
+            raise self._failed.as_exception()
+        if not self._begun:
+            raise RunError("the game ended before the system had started, so there is nothing to save.")
+        return Path(self._begun.folder)
+
+    def advance(self) -> None:
+        if self._begun:
+            all_rows: tuple[list[Any], ...] = self.rows
+            for rows, log in zip(all_rows, self._logs, strict=True):
+                rows.extend(log.new_rows())
+            self.now_ns = max(0, self._run_time_ns() - LAG_NS)
+            messages = self.rows.messages
+            del messages[: bisect_left(messages, self.now_ns - KEPT_MESSAGES_NS, key=attrgetter("time"))]
+        super().advance()
+
+    def move(self, command: Command) -> None:
+        self.require_start()
+        move = self.game.make_move(command, self.moves_until_ns, self.rows.faults)
+        self._send(Change({"name": move.start.name, **move.start.table} if move.start else None, move.ends))
+
+    def control(self, control: Control) -> None:  # noqa: ARG002 - none is possible.
+        raise Refused("Real processes keep real time. Only a simulation can pause, rewind and undo.")
+
+    def _save(self, folder: Path, end_ns: int) -> None:
+        """Save the game with the times at which its moves took effect, and put the same file into the run's folder."""
+        rows = list(read_rows(folder / layout.FAULTS_FILE, FaultRow))
+        times_ns = {(row.name, row.phase): row.time for row in rows}
+        moves = []
+        for move in self.game.moves:
+            if fault := move.start:
+                applied_ns = times_ns.get((fault.name, "applied"), move.time_ns)
+                moves.append(Move(move.time_ns if fault.is_armed else applied_ns, fault))
+            moves += [Move(times_ns.get((name, "healed"), move.time_ns), None, (name,)) for name in move.ends]
+        end_ns = max([end_ns, *(move.time_ns + 2 * NS_PER_MS for move in moves)])
+        faults = self.game.tables(moves, rows, until_ns=end_ns)
+        self.game.save(end_ns, faults)
+        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.plan_until(end_ns, faults).experiment))
+
+    def _run_time_ns(self) -> int:
+        return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0
+
+    def _send(self, order: Job | Change | Finish) -> None:
+        assert self._child.stdin, "it is a pipe"
+        with suppress(BrokenPipeError):  # `finish` reports why it has ended.
+            self._child.stdin.write(msgspec.json.encode(order) + b"\n")
+            self._child.stdin.flush()
+
+    def _read_reports(self) -> None:
+        assert self._child.stdout, "it is a pipe"
+        with self._child.stdout as lines:
+            for line in lines:
+                report = msgspec.json.decode(line, type=Begun | Failed)
+                if isinstance(report, Failed):
+                    self._failed = report
+                    continue
+                folder = Path(report.folder)
+                self._logs = [
+                    GrowingLog(folder / layout.HISTORY_FILE, Operation),
+                    GrowingLog(folder / layout.EVENTS_FILE, EventRow),
+                    GrowingLog(folder / layout.FAULTS_FILE, FaultRow),
+                    GrowingLog(folder / layout.MESSAGES_FILE, MessageRow),
+                ]
+                self._begun = report

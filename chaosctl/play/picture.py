@@ -1,0 +1,277 @@
+"""What a run looks like at one time. The picture depends only on the recorded rows, so the run may be of any kind.
+
+It decides nothing itself: who leads and who is in doubt comes from `analysis/history/`, as it does for the checks, and
+the states and the timeline are those of the report. All texts are printable, and the page escapes them.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from operator import attrgetter
+from typing import Literal, NamedTuple, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.event_types import MalformedEventError
+from chaosctl.analysis.history.files.recorder import Rows
+from chaosctl.analysis.history.leadership import known_until_ns, overlaps_of, terms_of
+from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.analysis.history.transactions import branches_of
+from chaosctl.faults.row import FaultRow
+from chaosctl.faults.wording import is_or_are, name_nodes
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.facts import Fact, facts_about_nodes
+from chaosctl.reports.formatting import span_text
+from chaosctl.reports.html.states import Cells, Change, transaction_of
+from chaosctl.reports.sequence.threads import work_id
+from chaosctl.reports.sequence.words import words_for
+from chaosctl.runner.plan import Plan
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+DOUBT_CHECK = "nothing-in-doubt"
+"""By naming this check, a pattern declares that its participants wait for a decision after their event `prepared`."""
+
+# These times are for a local network. They grow with the timeouts on a slow one.
+USUAL_DOUBT_NS = 100 * NS_PER_MS
+"""Each participant is in doubt for a round trip, so only a longer doubt raises the alarm."""
+MAX_FLIGHT_NS = 400 * NS_PER_MS
+SAME_MOMENT_NS = 50 * NS_PER_MS
+"""Nodes that take the same step within this time share a line of the timeline."""
+
+MAX_FLIGHTS = 300
+MAX_LINES = 60
+
+Row = TypeVar("Row", Operation, EventRow, FaultRow, MessageRow)
+_time_of = attrgetter("time")
+
+
+class Node(msgspec.Struct):
+    """A node, with a cell for each of the picture's `columns`."""
+
+    name: str
+    roles: list[str]
+    """Those that not all nodes have."""
+    status: Literal["running", "paused", "down"]
+    is_leader: bool
+    is_in_doubt: bool
+    cells: list[str]
+
+
+class Flight(NamedTuple):
+    """A message between two nodes. One that is lost has no time of arrival."""
+
+    source: str
+    dest: str
+    type: str
+    sent_ns: int
+    arrived_ns: int | None
+
+
+class Outcome(NamedTuple):
+    """An operation that has ended at a node."""
+
+    node: str
+    time_ns: int
+    is_served: bool
+
+
+class Period(NamedTuple):
+    """A time in which a node led, or in which a fault held it."""
+
+    node: str
+    kind: Literal["leads", "down", "paused", "cut"]
+    start_ns: int
+    end_ns: int
+
+
+class Picture(msgspec.Struct):
+    """All that the page shows of a run."""
+
+    nodes: list[Node]
+    columns: list[str]
+    cuts: list[list[str]]
+    flights: list[Flight]
+    outcomes: list[Outcome]
+    periods: list[Period]
+    timeline: list[tuple[int, str, str]]
+    """The time, the text and the kind of the latest facts."""
+    alarm: str
+
+
+class Painter:
+    """Makes the pictures of one plan. It remembers the events so far, so that the next picture reads only new ones."""
+
+    def __init__(self, plan: Plan, info: RunInfo) -> None:
+        self._info = info
+        self._factor = plan.subject.timeouts.factor
+        self.shows_doubt = DOUBT_CHECK in plan.subject.check_names
+        self._of_facts = {info.leader_event, info.stepped_down_event, LEADER_SILENT, LEADER_CONFIRMED, *info.milestones}
+        self._event_count = 0
+        self._start_over([])
+
+    def picture(self, rows: Rows, now_ns: int, span_ns: int) -> Picture:
+        """Return the run at `now_ns`, with the availability of the last `span_ns`."""
+        end = bisect_right(rows.events, now_ns, key=_time_of)
+        if rows.events is not self._events or end < self._event_count:
+            self._start_over(rows.events)
+        for row in rows.events[self._event_count : end]:
+            self._follow(row)
+        self._event_count = end
+
+        info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
+        since_ns = now_ns - span_ns
+        operations = _between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
+        recording = Recording(info, operations, self._for_facts, _between(rows.faults, 0, now_ns))
+        periods = [period for period in _periods(recording) if period.end_ns > since_ns]
+        current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
+        doubts_ns = self._doubts_ns(now_ns)
+        cells = {node: self._cells_of(node) for node in info.nodes}
+        columns = self._cells.columns_to_show(self._filled_columns)
+
+        down = nodes_down_at(recording, now_ns)
+        nodes = [
+            Node(
+                name=node,
+                roles=[role for role, hosts in info.placement.items() if node in hosts and len(hosts) < len(cells)],
+                status="down" if node in down else "paused" if (node, "paused") in current else "running",
+                is_leader=(node, "leads") in current,
+                is_in_doubt=node in doubts_ns,
+                cells=[cells[node].get(column, "") for column in columns],
+            )
+            for node in info.nodes
+        ]
+        facts = sorted([*self._key_steps, *facts_about_nodes(recording)], key=attrgetter("time_ns"))[-MAX_LINES:]
+        return Picture(
+            nodes=nodes,
+            columns=columns,
+            cuts=[
+                cut for each in fault_periods(recording, now_ns + 1) if each.end_ns > now_ns for cut in each.row.cuts
+            ],
+            flights=list(self._flights(rows.messages, now_ns))[:MAX_FLIGHTS],
+            outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns > since_ns],
+            periods=periods,
+            timeline=[(max(0, fact.time_ns), printable(fact.text), fact.kind) for fact in facts],
+            alarm=_alarm(recording, doubts_ns),
+        )
+
+    # Following the events.
+
+    def _start_over(self, events: list[EventRow]) -> None:
+        self._events, self._event_count = events, 0
+        self._for_facts: list[EventRow] = []
+        self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
+        self._of_open_transactions: list[EventRow] = []
+        self._cells: Cells = Cells(self._info)
+        self._filled_columns: set[str] = set()
+        self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)  # By node and transaction.
+        self._shown_transaction: dict[str, str] = {}
+
+    def _follow(self, row: EventRow) -> None:
+        if row.node not in self._info.nodes:
+            return
+        for change in self._cells.changes_by(row):
+            self._shown[row.node, change.transaction][change.column] = _cell_text(change)
+            if change.value:
+                self._filled_columns.add(change.column)
+            if change.value and change.transaction:
+                self._shown_transaction[row.node] = change.transaction
+
+        work = work_id(self._info, row.fields)
+        if row.role == RUNNER or (row.event in self._of_facts and not work):
+            self._for_facts.append(row)
+        elif row.event in self._info.key_events and not work:  # The steps of each transaction would be too many.
+            self._add_key_step(row)
+        if work and self.shows_doubt:
+            self._of_open_transactions.append(row)
+
+    def _add_key_step(self, row: EventRow) -> None:
+        words = words_for(row.event, row.fields, self._info.key_events[row.event])
+        last = self._key_steps[-1] if self._key_steps else None
+        if last and last.text.endswith(words) and row.time - last.time_ns < SAME_MOMENT_NS * self._factor:
+            nodes = tuple(sorted({*last.nodes, row.node}))
+            if len(nodes) > 1:
+                self._key_steps[-1] = last._replace(nodes=nodes, text=f"each of {', '.join(nodes)} {words}")
+        else:
+            self._key_steps.append(Fact(row.time, f"{row.node} {words}", (row.node,)))
+
+    def _doubts_ns(self, now_ns: int) -> dict[str, int]:
+        """Return the nodes that have been in doubt for unusually long, each with that time. Forget all other work."""
+        prepares = []
+        with suppress(MalformedEventError):  # The checks report it.
+            branches = branches_of(Recording(self._info, events=self._of_open_transactions))
+            prepares = [branch.last_event for branch in branches if branch.is_in_doubt]
+        open_gids = {prepare.gid for prepare in prepares}
+        self._of_open_transactions = [row for row in self._of_open_transactions if row.fields.get("gid") in open_gids]
+
+        doubts_ns = {}
+        for prepare in sorted(prepares, key=_time_of, reverse=True):
+            if now_ns - prepare.time > USUAL_DOUBT_NS * self._factor:
+                doubts_ns[prepare.node] = now_ns - prepare.time
+                self._shown_transaction[prepare.node] = transaction_of(prepare.gid)
+        return doubts_ns
+
+    def _cells_of(self, node: str) -> dict[str, str]:
+        """Return a node's cells, with those of the one transaction that it is in doubt about, or worked on last."""
+        transaction = self._shown_transaction.get(node)
+        of_transaction = self._shown[node, transaction] if transaction else {}
+        return self._shown[node, ""] | {
+            column: f"{transaction}: {text}" for column, text in of_transaction.items() if text
+        }
+
+    def _flights(self, messages: list[MessageRow], now_ns: int) -> Iterator[Flight]:
+        """Yield the messages around this time, so that the page can move them until it gets the next picture."""
+        reach_ns = MAX_FLIGHT_NS * self._factor
+        nearby = _between(messages, now_ns - reach_ns, now_ns + reach_ns)
+        arrivals_ns = {row.id: row.time for row in nearby if row.status == "delivered"}
+        sent = [row for row in nearby if row.status == "sent" and row.src != row.dest]
+        for row in sorted(sent, key=lambda row: abs(row.time - now_ns)):
+            if row.src in self._info.nodes and row.dest in self._info.nodes:
+                yield Flight(row.src, row.dest, printable(row.type, 30), row.time, arrivals_ns.get(row.id))
+
+
+def _between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
+    return list(rows[bisect_left(rows, start_ns, key=_time_of) : bisect_right(rows, end_ns, key=_time_of)])
+
+
+def _cell_text(change: Change) -> str:
+    if isinstance(change.value, str):
+        return change.value
+    _index, term = change.value["terms"][-1]
+    return f"up to entry {change.value['last']} of term {term}"
+
+
+def _periods(recording: Recording) -> Iterator[Period]:
+    for term in terms_of(recording):
+        yield Period(term.node, "leads", term.start_ns, known_until_ns(recording, term))
+    for fault in fault_periods(recording, recording.info.end_ns):
+        if state := fault.row.fault.stops_node_as:
+            yield from (Period(node, state, fault.start_ns, fault.end_ns) for node in fault.row.targets)
+        for node in sorted({source for source, _dest in fault.row.cuts}):
+            yield Period(node, "cut", fault.start_ns, fault.end_ns)
+
+
+def _outcomes(recording: Recording) -> Iterator[Outcome]:
+    for call in workload_calls(recording):
+        yield from (Outcome(node, time_ns, is_served=False) for node, time_ns in call.last.refused_by.items())
+        if call.completed:
+            yield Outcome(call.node, call.ended_ns, call.is_in_time)
+
+
+def _alarm(recording: Recording, doubts_ns: dict[str, int]) -> str:
+    """Return what the player must not miss, or ""."""
+    end_ns = recording.info.end_ns
+    if any(overlap.end_ns == end_ns for overlap in overlaps_of(recording)):
+        leaders = sorted({term.node for term in terms_of(recording) if known_until_ns(recording, term) == end_ns})
+        return f"Split brain: {name_nodes(leaders)} each believe that they lead."
+    if nodes := sorted(doubts_ns):
+        length = span_text(max(doubts_ns.values()) / NS_PER_S)
+        return f"{name_nodes(nodes)} {is_or_are(nodes)} in doubt: prepared for {length}, and still without a decision."
+    return ""

@@ -1,0 +1,278 @@
+"""Serves the page of a game to one player.
+
+A move can kill processes, so nobody else may play. Any web site can send requests to loopback, and so can other users
+of the machine. Therefore:
+
+    a secret in the address     keeps out both
+    moves only by POST          keep out a link or an image that has got hold of the address
+    `Host` must be loopback     keeps out a site whose name resolves to 127.0.0.1 (DNS rebinding)
+    `Origin` must be the page   keeps out the forms and scripts of other sites
+
+The port in `Host` may be any, because an SSH tunnel changes it.
+"""
+
+import re
+import secrets
+import socket
+import threading
+import time
+from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from chaosctl.play.engine import Control, Engine, Forecast
+from chaosctl.play.game import Command, Refused
+from chaosctl.play.picture import Painter, Picture
+from chaosctl.play.simulated import SPEEDS
+from chaosctl.reports import html
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
+
+MAX_UNWATCHED_S = 600
+"""A game ends if no page has asked for a picture for so long. A hidden tab still asks once a minute."""
+
+MAX_WALL_S = 3600
+"""A game also ends after this time, because a page that is paused and forgotten asks for ever."""
+
+FAREWELL_S = 2
+"""How long the server waits for the page to fetch the result."""
+
+MAX_BODY_BYTES = 8192
+MAX_CONNECTIONS = 32
+
+SPANS_NS = {True: 4 * NS_PER_S, False: 20 * NS_PER_S}
+"""How much of the past the page shows, by whether the game is simulated."""
+
+LOOPBACK = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
+
+FILES = {
+    "": (Path(__file__).with_name("page.html"), "text/html"),
+    "page.js": (Path(__file__).with_name("page.js"), "text/javascript"),
+    "play.css": (Path(__file__).with_name("play.css"), "text/css"),
+    "report.css": (Path(html.__file__).with_name("templates") / "page.css", "text/css"),
+}
+
+HEADERS = {
+    "Content-Security-Policy": "default-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'",
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+    "Cache-Control": "no-store",
+}
+
+
+class Setup(msgspec.Struct):
+    """What stays the same throughout a game."""
+
+    name: str
+    system: str
+    summary: str
+    conditions: str
+    """The load and the network, which may differ from those of the original file."""
+    speeds: tuple[float, ...]
+    """Empty on processes."""
+    steps: list[str]
+    has_leader: bool
+    has_doubt: bool
+    span_ns: int
+    max_length_ns: int
+
+
+class Result(msgspec.Struct):
+    """How a game has ended. `file` and `command` are empty if it could not be saved."""
+
+    verdict: str
+    report: str
+    file: str = ""
+    command: str = ""
+
+
+class ShownFault(NamedTuple):
+    """An active or armed fault, which puts its `nodes` into a `state`."""
+
+    name: str
+    words: str
+    state: str
+    nodes: list[str]
+
+
+class Frame(msgspec.Struct):
+    """The state of a game. Its `picture` is None while it would not show the last move yet."""
+
+    now_ns: int
+    speed: float
+    is_paused: bool
+    waits_for: str
+    picture: Picture | None
+    faults: list[ShownFault]
+    """They come from the moves, so they show at once."""
+    has_moves: bool
+    forecast: Forecast | None
+    is_over: bool
+    result: Result | None
+
+
+class Server(ThreadingHTTPServer):
+    """Listens on loopback from its creation, and answers after `start`. Raises BadInput for a taken port."""
+
+    def __init__(self, port: int) -> None:
+        try:
+            super().__init__(("127.0.0.1", port), _Handler)
+        except OSError as error:
+            raise BadInput(f"--port: cannot listen on port {port}: {error.strerror}. Choose another.") from error
+        self.secret = secrets.token_urlsafe(16)
+        self.address = f"http://127.0.0.1:{self.server_port}/{self.secret}/"
+        self._lock = threading.Lock()
+        self._connections: list[socket.socket] = []
+        self._result: Result | None = None
+        self._has_shown_result = threading.Event()
+        self._start_s = time.monotonic()
+
+    def start(self, engine: Engine) -> None:
+        """Answer requests about this game in other threads, until `stop`."""
+        self._engine = engine
+        self._painter = Painter(engine.game.plan, engine.game.info)
+        threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
+
+    def stop(self, result: Result) -> None:
+        """Show the result on the page, if one is open, and stop answering."""
+        self._result = result
+        if time.monotonic() - self._engine.watched_s < FAREWELL_S:
+            self._has_shown_result.wait(FAREWELL_S)
+        self.shutdown()
+
+    def service_actions(self) -> None:
+        """End an abandoned game. `serve_forever` calls this all the time."""
+        now_s = time.monotonic()
+        is_abandoned = now_s - self._engine.watched_s > MAX_UNWATCHED_S or now_s - self._start_s > MAX_WALL_S
+        if is_abandoned and not self._engine.is_over:
+            self._engine.end()
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        """Cut the oldest connection if too many are open. Each has a thread, and those of the player are short."""
+        self._connections = [*(each for each in self._connections if each.fileno() >= 0), request]
+        for oldest in self._connections[:-MAX_CONNECTIONS]:
+            with suppress(OSError):
+                oldest.shutdown(socket.SHUT_RDWR)
+        super().process_request(request, client_address)
+
+    # What the page can ask.
+
+    def setup(self) -> Setup:
+        game = self._engine.game
+        experiment, pattern = game.plan.experiment, game.plan.subject.pattern
+        return Setup(
+            name=printable(experiment.system.subject),
+            system=printable(experiment.system.text()),
+            summary=printable(pattern.summary) if pattern else "",
+            conditions=game.conditions(),
+            speeds=SPEEDS if game.is_simulated else (),
+            steps=list(game.steps),
+            has_leader=game.info.leader_event is not None,
+            has_doubt=self._painter.shows_doubt,
+            span_ns=SPANS_NS[game.is_simulated],
+            max_length_ns=self._engine.max_length_ns,
+        )
+
+    def frame(self) -> Frame:
+        engine, game = self._engine, self._engine.game
+        with self._lock:
+            picture = None
+            if engine.is_over:
+                engine.watched_s = time.monotonic()
+            else:
+                engine.advance()
+            if not engine.waits_for:
+                picture = self._painter.picture(engine.rows, engine.now_ns, SPANS_NS[game.is_simulated])
+            active, armed = game.faults_at(engine.moves_until_ns, engine.rows.faults)
+            faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
+            faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
+            return Frame(
+                now_ns=engine.now_ns,
+                speed=engine.speed,
+                is_paused=engine.is_paused,
+                waits_for=engine.waits_for,
+                picture=picture,
+                faults=faults,
+                has_moves=any(move.time_ns <= engine.moves_until_ns for move in game.moves),
+                forecast=engine.forecast,
+                is_over=engine.is_over,
+                result=self._result,
+            )
+
+    def obey(self, name: str, body: bytes) -> str:
+        """Carry out a POST, and return why it is refused, or "". Raises msgspec.DecodeError for a malformed one."""
+        engine = self._engine
+        with self._lock:
+            try:
+                if name == "seen":
+                    self._has_shown_result.set()
+                elif engine.is_over:
+                    return "The game is over."
+                elif name == "move":
+                    engine.move(msgspec.json.decode(body, type=Command))
+                elif name == "time":
+                    engine.control(msgspec.json.decode(body, type=Control))
+                else:
+                    engine.end()
+            except Refused as refusal:
+                return printable(str(refusal))
+        return ""
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: Server
+    timeout = 10
+
+    def do_GET(self) -> None:
+        name = self._name()
+        if name in FILES:
+            file, content_type = FILES[name]
+            self._answer(HTTPStatus.OK, file.read_bytes(), content_type)
+        elif name in ("setup", "frame"):
+            self._answer_json(self.server.setup() if name == "setup" else self.server.frame())
+        else:
+            self._answer(HTTPStatus.FORBIDDEN if name is None else HTTPStatus.NOT_FOUND)
+
+    def do_POST(self) -> None:
+        name, length = self._name(), self.headers.get("Content-Length", "0")
+        if name is None or self.headers.get("Origin") != f"http://{self.headers.get('Host')}":
+            self._answer(HTTPStatus.FORBIDDEN)
+        elif name not in ("move", "time", "finish", "seen"):
+            self._answer(HTTPStatus.NOT_FOUND)
+        elif not (length.isdecimal() and len(length) < 10 and int(length) <= MAX_BODY_BYTES):
+            self._answer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+        else:
+            try:
+                self._answer_json({"refused": self.server.obey(name, self.rfile.read(int(length)))})
+            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+                self._answer(HTTPStatus.BAD_REQUEST)
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # A reload cuts the requests that are under way.
+            super().handle()
+
+    def log_message(self, *_arguments: Any) -> None:
+        """Log nothing, because each line would have the secret."""
+
+    def _name(self) -> str | None:
+        """Return what the request asks for, or None if it is not the player's."""
+        secret, slash, name = self.path.removeprefix("/").partition("/")
+        has_secret = slash and secrets.compare_digest(secret.encode(), self.server.secret.encode())
+        return name if has_secret and LOOPBACK.fullmatch(self.headers.get("Host", "")) else None
+
+    def _answer_json(self, value: object) -> None:
+        self._answer(HTTPStatus.OK, msgspec.json.encode(value), "application/json")
+
+    def _answer(self, status: HTTPStatus, body: bytes = b"", content_type: str = "text/plain") -> None:
+        body = body or b"Open the whole address that chaosctl play has printed.\n"
+        self.send_response(status)
+        headers = HEADERS | {"Content-Type": f"{content_type}; charset=utf-8", "Content-Length": str(len(body))}
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)

@@ -1,0 +1,107 @@
+"""Starts `chaosctl play` as a user does, and plays it through HTTP or through the page."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+from urllib.request import ProxyHandler, Request, build_opener
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+PATIENCE_S = 120
+
+
+def wait_for(condition: Callable[[], Any]) -> Any:
+    """Return the first true result of a function."""
+    deadline_s = time.monotonic() + PATIENCE_S
+    while not (result := condition()):
+        assert time.monotonic() < deadline_s, "it did not happen"
+        time.sleep(0.03)
+    return result
+
+
+class Player:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process = process
+        assert process.stderr, "it is a pipe"
+        said = ""
+        while not (address := re.search(r"Play at (\S+)", said)):
+            line = process.stderr.readline()
+            assert line, said
+            said += line
+        self.address = address[1]
+
+    def request(self, name: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
+        """Return the body of the answer. Raises HTTPError."""
+        own_origin = {"Origin": f"http://{urlsplit(self.address).netloc}"}
+        data = None if body is None else json.dumps(body).encode()
+        request = Request(self.address + name, data, own_origin if headers is None else headers)  # noqa: S310 - HTTP.
+        with build_opener(ProxyHandler({})).open(request, timeout=PATIENCE_S) as answer:
+            return answer.read()
+
+    def frame(self) -> Any:
+        return json.loads(self.request("frame"))
+
+    def post(self, path: str, /, **body: object) -> Any:
+        """Return why it is refused, or ""."""
+        return json.loads(self.request(path, body))["refused"]
+
+    def picture(self) -> Any:
+        return wait_for(lambda: self.frame()["picture"])
+
+    def wait_until_served(self) -> None:
+        wait_for(lambda: any(is_served for *_, is_served in self.picture()["outcomes"]))
+
+    def result(self) -> tuple[int, str]:
+        """Wait for the end. Return the exit code and the report."""
+        stdout, stderr = self.process.communicate(timeout=PATIENCE_S)
+        assert "Traceback" not in stderr, stderr
+        return self.process.returncode, " ".join((stdout + stderr).split())
+
+
+@contextmanager
+def playing(*arguments: str, program: Sequence[str | Path] = (sys.executable, "-m", "chaosctl")) -> Iterator[Player]:
+    """Yield a `Player` of a new game in the current folder."""
+    command = [*program, "play", *arguments]
+    environment = os.environ | {"BROWSER": "true", "NO_COLOR": "1"}  # `true` opens nothing.
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment
+    ) as process:
+        try:
+            yield Player(process)
+        finally:
+            process.kill()
+
+
+class Page:
+    """The page of a game in Selenium's browser."""
+
+    def __init__(self, browser: Any, player: Player) -> None:
+        self.browser = browser
+        browser.get(player.address)
+        wait_for(lambda: browser.find_elements("css selector", "#lanes .served"))
+
+    def click(self, *selectors: str) -> None:
+        for selector in selectors:
+            self.browser.find_element("css selector", selector).click()
+
+    def move(self, action: str, *nodes: str) -> None:
+        self.click(*(f'[data-node="{node}"] .name' for node in nodes), f'[data-move="{action}"]')
+        wait_for(lambda: not self.texts('[aria-pressed="true"]') or self.texts(".is-refusal"))
+
+    def press(self, key: str) -> None:
+        self.browser.find_element("tag name", "body").send_keys(key)
+
+    def texts(self, selector: str) -> Any:
+        script = "return [...document.querySelectorAll(arguments[0])].map((each) => each.textContent)"
+        return self.browser.execute_script(script, selector)
+
+    def wait_for_text(self, selector: str, pattern: str) -> Any:
+        """Return the first match in these elements, as soon as there is one."""
+        return wait_for(lambda: re.search(pattern, "\n".join(self.texts(selector))))

@@ -1,0 +1,196 @@
+"""What the moves of a game become, without a server."""
+
+import random
+import shutil
+import threading
+import tomllib
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import get_args
+
+import msgspec
+import pytest
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.experiment.library import experiment_names, find_experiment
+from chaosctl.patterns import PATTERNS
+from chaosctl.play.engine import Control
+from chaosctl.play.game import Action, Command, Game, Refused
+from chaosctl.play.picture import Painter
+from chaosctl.play.simulated import Simulated
+from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from tests.conftest import IS_FULL
+from tests.play.player import EXAMPLES, wait_for
+
+
+@contextmanager
+def simulating(experiment, *overrides):
+    engine = Simulated(Game(experiment, overrides, on_processes=False), Path("results"))
+    engine.is_paused = True
+    thread = threading.Thread(target=engine.play)
+    thread.start()
+    try:
+        yield engine
+    finally:
+        engine.end()
+        thread.join()
+
+
+def go_to(engine, time_ms):
+    engine.now_ns = time_ms * NS_PER_MS
+    wait_for(lambda: engine.advance() or not engine.waits_for)
+
+
+def until(time_ns, rows):
+    return [msgspec.json.encode(row) for row in rows if row.time <= time_ns]
+
+
+@pytest.mark.scaled
+@pytest.mark.parametrize("seed", range(10 if IS_FULL else 1))
+@pytest.mark.parametrize("pattern", PATTERNS)
+def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern, seed):
+    chance = random.Random(f"{pattern} {seed}")
+    with simulating(pattern) as engine:
+        game = engine.game
+        painter = Painter(game.plan, game.info)
+        go_to(engine, 700)
+        for _ in range(12):
+            nodes = chance.sample(game.info.nodes, min(len(game.info.nodes), chance.choice([1, 1, 2])))
+            with suppress(Refused):
+                engine.move(Command(chance.choice(get_args(Action)), nodes, chance.choice([*game.steps, ""])))
+            if chance.random() < 0.1 and game.moves:
+                engine.control(Control("undo"))
+            go_to(engine, engine.now_ns // NS_PER_MS + chance.choice([0, 30, 200]))
+            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S)
+            active, _armed = game.faults_at(engine.now_ns, engine.rows.faults)
+            crashed = {node for fault in active if fault.state == "down" for node in fault.nodes}
+            assert crashed <= {node.name for node in picture.nodes if node.status == "down"}
+        assert picture == Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
+    run = read_run(engine.finish())
+    recording, now_ns = run.recording, engine.now_ns
+    assert game.moves
+    saved = recording.operations, recording.events, recording.messages()
+    for rows, played in zip(saved, (engine.rows.operations, engine.rows.events, engine.rows.messages), strict=True):
+        assert until(now_ns, rows) == until(now_ns, played)
+    assert run.verdict.verdict != "fail" or pattern == "split-brain", run.verdict.why
+
+
+@pytest.mark.thorough
+def test_every_built_in_experiment_of_a_pattern_opens():
+    for name in experiment_names():
+        if "pattern" in tomllib.loads(find_experiment(name).read_text())["system"]:
+            assert Game(name, [], on_processes=False).plan.experiment.faults == []
+
+
+def game_after(*commands):
+    game = Game("raft", [], on_processes=False)
+    for number, command in enumerate(commands, 1):
+        game.make_move(Command(*command), number * NS_PER_S, [])
+    return game
+
+
+WITHOUT_EFFECT = {
+    "n1 is down already": [("crash", ["n1"]), ("pause", ["n1"])],
+    "n2 is paused already": [("pause", ["n2"]), ("pause", ["n1", "n2"])],
+    "n1 is slow already": [("slow", ["n1"]), ("slow", ["n1"])],
+    "no message would be lost": [("crash", ["n1"]), ("isolate", ["n1"])],
+    "cut already": [("isolate", ["n1"]), ("cut", ["n2", "n1"])],
+    "two ends": [("cut", ["n1"])],
+    "No other node": [("split", ["n1", "n2", "n3", "n4", "n5"])],
+    "No fault is active": [("crash", ["n1"]), ("heal",), ("heal",)],
+    "No chosen node is down": [("crash", ["n1"]), ("restart", ["n2"])],
+    "armed already": [("arm", ["n1"], "message vote")] * 2,
+    "of n2 is armed already": [("arm", ["n2"], "message vote"), ("crash", ["n1", "n2"])],
+    "choose a step": [("arm", ["n1"], "nothing")],
+    "no node n9": [("crash", ["n9"])],
+}
+
+
+@pytest.mark.parametrize(("why", "commands"), WITHOUT_EFFECT.items(), ids=WITHOUT_EFFECT)
+def test_a_move_without_effect_is_refused(why, commands):
+    game = game_after(*commands[:-1])
+    with pytest.raises(Refused, match=why):
+        game.make_move(Command(*commands[-1]), 9 * NS_PER_S, [])
+    assert len(game.moves) == len(commands) - 1
+
+
+def test_the_file_has_each_fault_with_its_times_but_no_crash_that_waited_in_vain():
+    game = game_after(
+        ("pause", ["n2"]), ("crash", ["n2"]), ("restart",), ("crash", ["n2"]), ("arm", ["n1"], "message vote")
+    )
+    assert game.tables(game.moves, [], until_ns=9 * NS_PER_S) == [
+        {"name": "pause-n2", "kind": "pause", "target": "n2", "at": "1.001s", "duration": "1s"},
+        {"name": "crash-n2", "kind": "crash", "target": "n2", "at": "2.001s", "duration": "1s"},
+        {"name": "crash-n2-2", "kind": "crash", "target": "n2", "at": "4.001s"},
+    ]
+
+
+def test_a_move_after_a_rewind_replaces_the_later_ones():
+    game = game_after(("crash", ["n1"]), ("restart",), ("crash", ["n2"]))
+    game.make_move(Command("slow", ["n3"]), 1500 * NS_PER_MS, [])
+    assert [(each["name"], "duration" in each) for each in game.tables(game.moves, [])] == [
+        ("crash-n1", False),
+        ("slow-n3", False),
+    ]
+
+
+def test_a_move_is_refused_until_a_client_was_served():
+    with simulating("raft") as engine, pytest.raises(Refused, match="still starting"):
+        engine.move(Command("crash", ["n1"]))
+
+
+def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing():
+    shutil.copytree(EXAMPLES / "chain", "chain")
+    with simulating("chain/chain.py") as engine:
+        Path("chain/chain-played.toml").write_text("mine")
+        go_to(engine, 1000)
+        engine.move(Command("pause", ["n2"]))
+    assert read_run(engine.finish()).verdict.verdict == "pass"
+    assert Path("chain/chain-played.toml").read_text() == "mine"
+    saved = Path("chain/chain-played-2.toml").read_text()
+    assert 'pattern = "chain.py"' in saved
+    assert str(Path.cwd()) not in saved
+
+
+def test_set_wins_over_the_defaults_of_a_game():
+    game = Game("raft", ["workload.rate=50", "network.latency=2ms"], on_processes=False)
+    assert game.conditions() == "simulation, 50 operations/s, links of 2 ms"
+
+
+def test_a_key_that_the_moves_decide_cannot_be_set():
+    with pytest.raises(BadInput, match="--set duration: a game sets that itself"):
+        Game("raft", ["duration=9s"], on_processes=False)
+
+
+def test_the_slower_links_of_a_game_never_outlast_a_timeout():
+    assert "links of" not in Game("takeover/lease", [], on_processes=False).conditions()
+
+
+THRESHOLDS = 'expect.thresholds = [{ metric = "availability", min = "99%" }]'
+
+
+@pytest.mark.parametrize(("line", "overrides"), [(THRESHOLDS, []), ("", [THRESHOLDS.replace(" = ", "=")])])
+def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
+    Path("mine.toml").write_text(f'grace = "3s"\nsystem.pattern = "single"\n{line}')
+    with simulating("mine.toml", *overrides) as engine:
+        go_to(engine, 1000)
+        engine.move(Command("crash", ["n1"]))
+        assert wait_for(lambda: engine.forecast).verdict == "fail"
+    assert "availability" in read_run(engine.finish()).verdict.why
+    assert 'grace = "3s"' in Path("mine-played.toml").read_text()
+
+
+def test_a_game_is_saved_even_if_its_pattern_is_gone():
+    shutil.copytree(EXAMPLES / "chain", "chain")
+    engine = Simulated(Game("chain/chain.py", [], on_processes=False), Path("results"))
+    engine.game.make_move(Command("pause", ["n2"]), NS_PER_S, [])
+    Path("chain/chain.py").unlink()
+    with pytest.raises(RunError, match=r"is in chain/chain-played\.toml"):
+        engine.play()
+    assert "pause-n2" in Path("chain/chain-played.toml").read_text()
+
+
+def test_an_application_is_refused_with_the_command_that_tests_it():
+    with pytest.raises(BadInput, match=r"an application cannot be played.*chaosctl explore"):
+        Game(str(EXAMPLES / "tickets" / "tickets.toml"), [], on_processes=False)

@@ -1,0 +1,39 @@
+"""The sections "Try it by hand" of the guide end as they say."""
+
+import pytest
+
+from chaosctl.play.game import Command
+from chaosctl.play.picture import Painter
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from tests.play.player import wait_for
+from tests.play.test_game import go_to, simulating
+
+pytestmark = pytest.mark.thorough
+
+THREE_CRASHES = [("crash", [node]) for node in ("n1", "n2", "n3")]
+SPLIT = [("split", ["n1", "n2"])]
+EVERY_NODE = {"n1", "n2", "n3", "n4", "n5"}
+
+CLAIMS = [
+    ("leader-workers", [("crash", ["n1"])], "pass", {"n2", "n3", "n4", "n5"}),
+    ("leader-workers/none", [("crash", ["n1"])], "pass", set()),
+    ("split-brain/two-three-refuses", [("split", ["n1", "n5"])], "pass", {"n2", "n3", "n4"}),
+    ("cap/multi-paxos", SPLIT, "pass", {"n3", "n4", "n5"}),
+    ("cap/eventual", SPLIT, "fail", EVERY_NODE),
+    ("multi-paxos", THREE_CRASHES[:2], "pass", {"n3", "n4", "n5"}),
+    ("multi-paxos", THREE_CRASHES, "pass", set()),
+    ("capacity/retry-storm workload.rate=80", [("pause", ["n1"]), ("restart",)], "unknown", set()),
+]
+
+
+@pytest.mark.parametrize(("arguments", "moves", "verdict", "serving"), CLAIMS)
+def test_moves_give_the_verdict_and_leave_these_nodes_serving(arguments, moves, verdict, serving):
+    with simulating(*arguments.split()) as engine:
+        go_to(engine, 1000)
+        for move in moves:
+            engine.move(Command(*move))
+            go_to(engine, engine.now_ns // NS_PER_MS + 3000)
+        picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, 2 * NS_PER_S)
+        wait_for(lambda: engine.forecast and engine.forecast.time_ns == engine.now_ns)
+    assert {outcome.node for outcome in picture.outcomes if outcome.is_served} == serving
+    assert engine.forecast.verdict == verdict, engine.forecast.why

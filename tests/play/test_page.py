@@ -1,0 +1,146 @@
+"""The page, played with clicks and keys in a real browser."""
+
+import shutil
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from chaosctl import api
+from tests.play.player import EXAMPLES, Page, playing, wait_for
+
+pytestmark = pytest.mark.processes
+
+MARKUP = """
+from chaosctl.node.event import Event
+from chaosctl.node.pattern import Pattern
+from chaosctl.patterns.replication.single import SINGLE
+
+
+class Said(Event):
+    words: str
+    cells = {"<i>column</i>": "{words}"}
+
+
+(Store,) = SINGLE.roles.values()
+
+
+class Rude(Store):
+    async def start(self):
+        await super().start()
+        self.emit(Said(words="<img src=x onerror=f()>"))
+
+
+RUDE = Pattern("rude", "<b>bold</b>", {"store": Rude}, SINGLE.workloads, SINGLE.checks, SINGLE.options)
+"""
+
+
+@pytest.fixture(autouse=True)
+def _no_errors_in_the_console(browser):
+    browser.get_log("browser")
+    yield
+    errors = [entry for entry in browser.get_log("browser") if entry["source"] != "network"]
+    browser.get("about:blank")
+    assert not errors
+
+
+def faster(page):
+    page.click('#speed [value="0.2"]')
+
+
+def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back(browser):
+    with playing("raft-election") as player:
+        page = Page(browser, player)
+        [leader] = page.texts(".node.leader .name")
+        page.press("c")
+        page.wait_for_text("#timeline li", rf"{leader} \(leader\) crashes")
+        faster(page)
+        wait_for(lambda: set(page.texts(".node.leader .name")) - {leader})
+        page.wait_for_text("#legend", "request_vote")
+        page.wait_for_text("#forecast", "PASS")
+
+        page.move("pause", leader)
+        page.wait_for_text("#notice", f"{leader} is down already")
+        browser.refresh()
+        page.wait_for_text("#faults", f"{leader} is down")
+
+        page.click("#undo")
+        wait_for(lambda: page.texts(".node.leader .name") == [leader] and not page.texts(".node.down"))
+        stopped_s = float(page.wait_for_text("#clock", r"([\d.]+) s")[1])
+        page.click("#step", "#step", "#step")
+        wait_for(lambda: float(page.wait_for_text("#clock", r"([\d.]+) s")[1]) > stopped_s)
+        page.click("#rewind")
+        wait_for(lambda: float(page.wait_for_text("#clock", r"([\d.]+) s")[1]) < stopped_s)
+
+
+def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
+    with playing("split-brain") as player:
+        page = Page(browser, player)
+        page.move("split", "n1", "n5")
+        faster(page)
+        page.wait_for_text("#alarm.is-raised", "n4 and n5 each believe that they lead")
+        assert len(page.texts(".link.is-cut")) == 6
+
+        page.click("#pause")
+        now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
+        forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
+        loss = page.wait_for_text("#forecast", rf"{forecast['end_ns'] / 1e9:.3f} s: FAIL. (\d+ acknowledged [^.]*)")[1]
+        page.click("#finish")
+        page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")
+        page.wait_for_text("#report", "discards its diverging entries")
+        code, report = player.result()
+    assert code == 1
+    assert loss in report
+    assert api.run("split-brain-played.toml", simulate=True).verdict == "fail"
+
+
+def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart(browser):
+    with playing("two-phase-commit") as player:
+        page = Page(browser, player)
+        page.click('#steps [value="message vote"]')
+        page.move("arm", "n1")
+        faster(page)
+        page.wait_for_text("#alarm.is-raised", "in doubt")
+        assert page.texts(".node.down .name") == ["n1"]
+        assert page.texts(".node.in-doubt")
+        page.wait_for_text("#states", "prepared")
+        page.wait_for_text("#forecast small", "in-doubt-time")
+
+        page.click("#faults button")
+        page.wait_for_text("#alarm", "No alarm")
+        page.click("#finish")
+        assert player.result()[0] == 0
+    [fault] = tomllib.loads(Path("two-phase-commit-played.toml").read_text())["faults"]
+    assert (fault["when"], "duration" in fault) == ({"message": "vote"}, True)
+
+
+@pytest.mark.thorough
+def test_the_example_service_loses_writes_in_a_partition(browser):
+    shutil.copytree(EXAMPLES / "kvd", "kvd")
+    with playing("kvd/kvd.toml") as player:
+        page = Page(browser, player)
+        assert not browser.find_element("id", "undo").is_displayed()
+        page.move("isolate", "n1")
+        wait_for(lambda: len(page.texts(".link.is-cut")) == 2)
+        cut_ns = player.frame()["now_ns"]
+        wait_for(lambda: sum(ok and time_ns > cut_ns for _, time_ns, ok in player.picture()["outcomes"]) > 60)
+        page.move("heal")
+        page.wait_for_text("#timeline", "isolate-n1. heals")
+        page.click("#finish")
+        page.wait_for_text("#result-verdict", "FAIL")
+        code, report = player.result()
+    assert code == 1
+    assert "chaosctl run kvd/kvd-played.toml" in report
+    saved = Path("kvd/kvd-played.toml").read_text()
+    assert '"kvd.py"' in saved
+    assert str(Path.cwd()) not in saved
+    assert [fault["target"] for fault in tomllib.loads(saved)["faults"]] == ["n1"]
+
+
+def test_what_a_node_says_is_no_markup(browser):
+    Path("rude.py").write_text(MARKUP)
+    with playing("rude.py", "--set", "system.nodes=1") as player:
+        page = Page(browser, player)
+        page.wait_for_text("#states", "<i>column</i>.*<img src=x")
+        page.wait_for_text("#summary", "<b>bold</b>")
+        assert not page.texts("img, i, #summary b")
