@@ -1,4 +1,4 @@
-"""Draw the pictures of the README and the guide into docs/pictures/, and write results/sample.html.
+"""Draw the pictures of the tutorial and the guide into docs/pictures/, and write results/sample.html.
 
     python scripts/draw_report.py          # all pictures
     python scripts/draw_report.py paxos    # only those whose name contains this word

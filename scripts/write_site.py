@@ -20,6 +20,7 @@ from draw_report import open_browser, report_of, screenshot
 
 ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "build" / "site"
+PICTURES = (".png", ".gif")
 LINK = re.compile(r"(?<=\]\()[^):#\s]+(?=[#)])")
 """The path in a local Markdown link."""
 MENU_ENTRY = re.compile(r"^[-|] \[([^]]+)\]\(([^):#]+)\)", re.MULTILINE)
@@ -81,7 +82,7 @@ def add_page(path: Path, pages: Path) -> Path:
     if (path / "README.md").is_file():
         path /= "README.md"
     name = Path("index.md") if path == ROOT / "README.md" else path.relative_to(ROOT)
-    if path.suffix not in (".md", ".png"):
+    if path.suffix not in (".md", *PICTURES):
         name = Path(f"{name}.md")
     page = pages / name
     if page.exists():
@@ -93,7 +94,7 @@ def add_page(path: Path, pages: Path) -> Path:
         target = (path.parent / link[0]).resolve()
         return f"/{add_page(target, pages)}" if target.exists() else link[0]  # Sphinx reports the broken ones.
 
-    if path.suffix == ".png":
+    if path.suffix in PICTURES:
         shutil.copy(path, page)
     elif path.suffix == ".md":
         page.write_text(LINK.sub(follow, path.read_text("utf-8")), "utf-8")
