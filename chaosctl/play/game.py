@@ -344,8 +344,8 @@ class Game:
         if not has_no_load and (self.is_simulated or not experiment.workload.rate):
             data.setdefault("workload", {})["rate"] = RATE
         apply_overrides(data, masking.mask(list(overrides)))
-        if key := next((key for key in KEYS_OF_MOVES if key in data), None):
-            raise BadInput(f"--set {key}: a game sets that itself. Change it in the saved file.")
+        if taken := [key for key in KEYS_OF_MOVES if key in data]:
+            raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the saved file.")
         data["seed"] = plan.seed
 
         if self.is_simulated and not experiment.network.regions:
