@@ -40,6 +40,7 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/range_text.py": "compare",
     "reports/searches/sweep_text.py": "sweep",
     "reports/searches/verify_text.py": "verify",
+    "play/": "play",
     "search/verify/": "verify",
     "runner/planning.py": "run",  # It records the options of a run.
     "applications/plan/": "explore",

@@ -14,8 +14,8 @@ SCHEMA = json.loads((Path(__file__).parents[2] / "schemas" / "commands.schema.js
 COMMANDS_WITH_REPORT = {"run", "report", "test"}
 """Commands that print a run's report, which report.schema.json describes."""
 
-COMMANDS_WITHOUT_JSON = {"node"}
-"""It speaks Maelstrom's protocol on stdout."""
+COMMANDS_WITHOUT_JSON = {"node", "play"}
+"""The first speaks Maelstrom's protocol on stdout, and the second needs a person."""
 
 
 @pytest.fixture

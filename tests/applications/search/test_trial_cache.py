@@ -71,7 +71,7 @@ def test_the_instance_for_suspects_gets_what_all_others_have_learned_once():
     names = frozenset([ProcessName("POST /pay", "orders", "worker", 0)])
     ticks = frozenset([MessageKind("api", "db", "INSERT errors")])
     workers = [
-        Worker(repeats=False, results=[TrialResult(None, Done(suspect=None, is_serialized=False, cache=cache))])
+        Worker(repeats=False, results=[TrialResult(None, Done(suspects=[], is_serialized=False, cache=cache))])
         for cache in (TrialCache(process_names=names), TrialCache(no_ticks=ticks))
     ]
     repeater, orders = Worker(repeats=True, is_warm=True), []
