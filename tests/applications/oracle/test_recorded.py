@@ -61,7 +61,11 @@ CAUSES = {
     "polled-counter-bug": {"POST /votes/*, doubled: totals": 1},
     "lost-month-bug": {"POST /renewals/*, race: members": 2},
     "race-refuses-valid-request-bug": {"POST /ensure/*, refused: answers": 1},
-    "cron-twice-bug": {"POST /reminders, race: mail": 4, "POST /reminders, doubled: mail": 2},
+    "cron-twice-bug": {
+        "POST /reminders, race: mail": 2,
+        "POST /reminders, stale leader: mail": 2,
+        "POST /reminders, doubled: mail": 3,
+    },
     "last-admin-bug": {
         "POST /teams/*/members/ann/step-down and POST /teams/*/members/ben/step-down, race: org_member": 1
     },
@@ -70,7 +74,12 @@ CAUSES = {
     "half-message-bug": {"POST /topups, not undone: accounts, outcomes": 2},  # A check-back is faster than the commit.
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
 
-MATTERS = {"crm-bug": ["auditlog"], "designs": ["ledger"], "refund-and-goods-bug": ["refunds"]}
+MATTERS = {
+    "crm-bug": ["auditlog"],
+    "damage-becomes-normal-bug": ["orders.points"],
+    "designs": ["ledger"],
+    "refund-and-goods-bug": ["refunds"],
+}
 """The bugs that are only a question until `expect.matters` has these names."""
 
 
