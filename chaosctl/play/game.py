@@ -116,13 +116,6 @@ class Move(NamedTuple):
     ends: tuple[str, ...] = ()
 
 
-class Step(NamedTuple):
-    """A message or an event of a pattern, for which a crash can wait."""
-
-    label: str
-    when: dict[str, str]
-
-
 class Game:
     """An experiment with the moves so far. Raises BadInput if it cannot be played.
 
@@ -158,7 +151,8 @@ class Game:
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
             self._data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
         self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
-        self.steps = {step.label: step for step in self._steps()}
+        self.steps = {f"{kind} {name}": {kind: name} for kind, name in self._steps()}
+        """The `when` of each step for which a crash can wait, by its label on the page."""
 
     def conditions(self) -> str:
         """Return the runtime, the load and the network, such as "simulation, 10 operations/s, links of 10 ms"."""
@@ -243,7 +237,7 @@ class Game:
             return crash
         if command.name not in self.steps:
             raise Refused("First choose a step of the protocol.")
-        return crash._replace(table=crash.table | {"when": self.steps[command.name].when})
+        return crash._replace(table=crash.table | {"when": self.steps[command.name]})
 
     def _partition(self, action: Action, nodes: list[str], name: str, target: str | list[str]) -> Fault:
         others = [node for node in self.info.nodes if node not in nodes]
@@ -267,14 +261,14 @@ class Game:
             raise Refused("No other node is left. Choose only the nodes of one side.")
         return Fault(name, words, table, cuts=frozenset(map(frozenset, pairs)))
 
-    def _steps(self) -> Iterator[Step]:
-        """Yield the steps for which a crash can wait, with the key steps of the pattern first."""
+    def _steps(self) -> Iterator[tuple[str, str]]:
+        """Yield the kind and the name of each step, with the key messages of the pattern first."""
         info = self.info
         messages = [name for name in self.plan.subject.message_types() if name not in info.periodic_messages]
         for name in sorted(messages, key=[*info.key_messages, *messages].index):
-            yield Step(f"message {name}", {"message": name})
+            yield "message", name
         for name in info.key_events:
-            yield Step(f"event {name}", {"event": name})
+            yield "event", name
 
     # The file.
 

@@ -4,7 +4,6 @@ The run is a child process (`driver.py`), so that drawing cannot delay its messa
 """
 
 import subprocess
-import sys
 import threading
 import time
 from bisect import bisect_left
@@ -24,11 +23,9 @@ from chaosctl.play.driver import Begun, Change, Finish, Job
 from chaosctl.play.engine import Control, Engine
 from chaosctl.play.game import Command, Game, Move, Refused
 from chaosctl.runner.result import Failed
+from chaosctl.services.linux.programs import python_command
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
-
-DRIVER_PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.play.driver import main; main()"
-"""Uses our import path. `python -m` would search the user's folder first."""
 
 LAG_NS = 250 * NS_PER_MS
 """The picture is this far behind the run, which writes its files every 100 ms."""
@@ -49,7 +46,7 @@ class Live(Engine):
         self._logs: list[GrowingLog[Any]] = []
         # In a session of its own, it does not get the terminal's Ctrl-C. It ends when its input does.
         self._child = subprocess.Popen(
-            [sys.executable, "-P", "-c", DRIVER_PROGRAM, *sys.path],
+            python_command("chaosctl.play.driver"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             start_new_session=True,
