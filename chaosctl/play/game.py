@@ -139,7 +139,10 @@ class Game:
         is_built_in = bool(library.built_in_name(source))
         self._folder = Path() if is_built_in or source.is_fifo() else source.parent
         if not os.access(self._folder, os.W_OK):
-            raise BadInput(f"the game could not be saved, because {self._folder.resolve()} is read-only.")
+            raise BadInput(
+                f"{self._folder.resolve()}: chaosctl would save the game in this folder, but cannot write there. "
+                "Make it writable, or copy the experiment to another folder and play there."
+            )
         self.file = next(file for file in self._file_names() if not file.exists())
         tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
         if is_built_in:  # They show its lesson, whereas those of a user say what the system must achieve.
@@ -339,7 +342,7 @@ class Game:
             data.setdefault("workload", {})["rate"] = RATE
         apply_overrides(data, masking.mask(list(overrides)))
         if taken := [key for key in KEYS_OF_MOVES if key in data]:
-            raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the saved file.")
+            raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the file that the game saves.")
         data["seed"] = plan.seed
 
         if self.is_simulated and not experiment.network.regions:
@@ -365,7 +368,8 @@ def _find(name: str) -> tuple[Path, str, str]:
 def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[Fault]:
     """Return the faults that a command ends. Raises Refused if there are none."""
     if command.action == "end":
-        faults, why_none = [each for each in active + armed if each.name == command.name], "That fault has ended."
+        faults = [each for each in active + armed if each.name == command.name]
+        why_none = "That fault has already ended."
     elif command.action == "heal":
         faults, why_none = active + armed, "No fault is active."
     else:
