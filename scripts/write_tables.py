@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.analysis.history.files.search_documents import label_text
-from chaosctl.reports.formatting import format_metric
+from chaosctl.reports.formatting import format_metric, with_bounds
 
 ROOT = Path(__file__).parents[1]
 PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")))
@@ -128,7 +128,7 @@ def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) ->
     if value is None:
         return "-"
     text = " .. ".join(dict.fromkeys(format_metric(float(f"{value[name]:.3g}"), unit) for name in statistics))
-    return f">= {text}" if value["at_least"] else text
+    return with_bounds(text, value[statistics[-1]], value["upper_bound"], is_lower_bound=value["at_least"])
 
 
 def write(page: Path, word: str, *, only_outputs: bool) -> None:

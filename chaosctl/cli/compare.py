@@ -115,7 +115,7 @@ def compare(
 
     Each experiment, broken variant or value becomes a column. If you repeat --vary, chaosctl runs every combination. A
     broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
-    a check that the first one passed, or if its availability is significantly lower.
+    a check that the first one passed, or if its downtime or availability is significantly worse.
 
     With --vary KEY=LOW..HIGH, chaosctl chooses the values, and tells for which of them all thresholds and checks hold.
     The exit code is then 0 if any value holds.

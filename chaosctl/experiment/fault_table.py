@@ -3,7 +3,7 @@
 What a fault does, and how reports describe it, is in the subclass `Fault` of the package `faults`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import Any, ClassVar, Final, NamedTuple
 
@@ -214,3 +214,17 @@ class FaultTable(Table):
             return None
         repeats = self.count - 1
         return Range(repeats * self.every.low + length.low, repeats * self.every.high + length.high)
+
+
+def fault_names(faults: Sequence[FaultTable]) -> list[str]:
+    """Return the name of each fault. Unnamed ones are named after their kind: "crash", "crash-2" and so on."""
+    given_names = {fault.name for fault in faults}
+    names: list[str] = []
+    for fault in faults:
+        name = fault.name or fault.kind
+        number = 1
+        while fault.name is None and (name in names or name in given_names):
+            number += 1
+            name = f"{fault.kind}-{number}"
+        names.append(name)
+    return names

@@ -43,7 +43,7 @@ SYNONYMS = {
     # Bounds in `[verify]`.
     "duplicates": "repeats",
     # Metrics.
-    "longest-unavailability": "downtime outage outage-time unavailability",
+    "downtime": "outage outage-time unavailability",
     "takeover-time": "failover failover-time election-time",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss",

@@ -14,7 +14,7 @@ from random import Random
 
 import msgspec
 
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
@@ -28,20 +28,6 @@ def plan_faults(faults: Sequence[Fault], random: Random, load_ns: int) -> list[P
     """Return the faults with their windows, in the given order. `load_ns` is the duration of the workload."""
     names = fault_names(faults)
     return [_plan_fault(fault, name, random, load_ns) for fault, name in zip(faults, names, strict=True)]
-
-
-def fault_names(faults: Sequence[FaultTable]) -> list[str]:
-    """Return the name of each fault. Unnamed ones are named after their kind: "crash", "crash-2" and so on."""
-    given_names = {fault.name for fault in faults}
-    names: list[str] = []
-    for fault in faults:
-        name = fault.name or fault.kind
-        number = 1
-        while fault.name is None and (name in names or name in given_names):
-            number += 1
-            name = f"{fault.kind}-{number}"
-        names.append(name)
-    return names
 
 
 class PlannedFault(msgspec.Struct, eq=False):

@@ -27,7 +27,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.facts import Fact, facts_about_nodes
+from chaosctl.reports.facts import Fact, facts_about_clients, facts_about_nodes
 from chaosctl.reports.formatting import span_text
 from chaosctl.reports.html.states import Cells, Change, transaction_of
 from chaosctl.reports.sequence.threads import work_id
@@ -45,6 +45,8 @@ USUAL_DOUBT_NS = 100 * NS_PER_MS
 MAX_FLIGHT_NS = 400 * NS_PER_MS
 SAME_MOMENT_NS = 50 * NS_PER_MS
 """Nodes that take the same step within this time share a line of the timeline."""
+
+OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
 
 MAX_FLIGHTS = 300
 MAX_LINES = 60
@@ -148,7 +150,8 @@ class Painter:
             )
             for node in info.nodes
         ]
-        facts = sorted([*self._key_steps, *facts_about_nodes(recording)], key=attrgetter("time_ns"))[-MAX_LINES:]
+        facts = [*self._key_steps, *facts_about_nodes(recording), *self._outages(rows, now_ns)]
+        facts = sorted(facts, key=attrgetter("time_ns"))[-MAX_LINES:]
         return Picture(
             nodes=nodes,
             columns=columns,
@@ -162,10 +165,20 @@ class Painter:
             alarm=_alarm(recording, doubts_ns),
         )
 
+    def _outages(self, rows: Rows, now_ns: int) -> list[Fact]:
+        """Return the report's lines about outages. They need all operations, so they are renewed ever more rarely."""
+        if not self._outages_ns <= now_ns < self._outages_ns + max(OUTAGES_INTERVAL_NS, now_ns // 100):
+            info = replace(self._info, load_end_ns=now_ns, end_ns=now_ns)
+            recording = Recording(info, _between(rows.operations, 0, now_ns), [], _between(rows.faults, 0, now_ns))
+            self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
+        return self._outage_facts
+
     # Following the events.
 
     def _start_over(self, events: list[EventRow]) -> None:
         self._events, self._event_count = events, 0
+        self._outages_ns = -OUTAGES_INTERVAL_NS
+        self._outage_facts: list[Fact] = []
         self._for_facts: list[EventRow] = []
         self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []

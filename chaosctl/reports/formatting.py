@@ -8,9 +8,11 @@ A share is a fraction from 0 to 1. A measured share is always rounded down, so t
 """
 
 import math
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue
+from chaosctl.analysis.history.files.search_documents import ColumnValue
 from chaosctl.support.text import with_unit
 from chaosctl.support.units import NS_PER_S
 
@@ -33,6 +35,9 @@ PHASE_LABELS = {"before": "before faults", "faults": "during faults", "after": "
 
 PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
+
+MIN_WIDTH_S, MIN_WIDTH_SHARE = 0.05, 0.15
+"""The bounds of a time are shown if their distance exceeds both this time, and this share of the upper one."""
 
 OF_CLIENT_TIME = "of the clients' time"
 """What availability is a share of in a closed loop, where one hanging operation holds back many others."""
@@ -72,6 +77,51 @@ def format_rounded(value: float, unit: str) -> str:
     if unit == "s" and 0 < value < 0.1:
         return f"{_three_digits(value * 1000)} ms"
     return with_unit(_three_digits(value), unit) if unit in PRINTED_UNITS else _three_digits(value)
+
+
+def format_measured(
+    measured: MeasuredValue | ThresholdResult | None, unit: str, style: Callable[[float, str], str] = format_rounded
+) -> str:
+    """Format a value with no more precision than the run shows: ">= 2 s", "under 0.16 s". Without one, return ""."""
+    if measured is None or measured.value is None:
+        return ""
+    low, high = measured.bounds or (measured.value, 0)
+    value = low if measured.is_lower_bound else measured.value
+    return with_bounds(style(value, unit), value, high, is_lower_bound=measured.is_lower_bound)
+
+
+def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
+    """Format the median of one variant in a comparison. `at_least` comes before a lower bound."""
+    text = format_compared(value["median"], unit)
+    return f"{at_least} {text}" if value["at_least"] else with_bounds(text, value["median"], value["upper_bound"])
+
+
+def with_bounds(text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False) -> str:
+    """Mark the text of a lower bound, and replace that of a time near 0 that nothing proves.
+
+    `upper_bound_s` is 0 for a value that has no `bounds`.
+    """
+    if is_lower_bound:
+        return f">= {text}"
+    if upper_bound_s and value < min(MIN_WIDTH_S, upper_bound_s / 2):
+        return f"under {math.ceil(100 * upper_bound_s) / 100:g} s"
+    return text
+
+
+def bounds_text(measured: MeasuredValue | ThresholdResult) -> str:
+    """Return "between 0.2 and 0.9 s" if the bounds of a time differ enough to matter, and otherwise ""."""
+    low, high = measured.bounds or (0, 0)
+    is_told = measured.is_lower_bound or (measured.value or 0) < MIN_WIDTH_S  # By `with_bounds`.
+    if is_told or high - low <= max(MIN_WIDTH_S, MIN_WIDTH_SHARE * high):
+        return ""
+    return f"between {math.floor(100 * low) / 100:g} and {math.ceil(100 * high) / 100:g} s"
+
+
+def format_ratio(ratio: float) -> str:
+    """Format a new value relative to an old one: "+25 %", or from twice as much on, "35 times"."""
+    if ratio >= 2:
+        return f"{format_number(float(f'{ratio:.2g}'))} times"
+    return f"{round(100 * (ratio - 1), 1):+zg} %"
 
 
 def format_bounds(minimum: float | None, maximum: float | None, unit: str) -> str:

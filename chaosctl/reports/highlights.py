@@ -1,10 +1,11 @@
 """Choose the few key metrics that a report shows below its verdict, each with a note to compare it with.
 
+    downtime       0.131 s
     availability   87.8 %   before 100 % (ready at 0.151 s), during faults 71.0 %, after 100 %
     takeover-time  0.103 s  threshold: at most 1 s
     detect-time    99.1 ms
 
-Lost or doubled writes come first, if there are any. Then comes availability, overall and by phase: the share of
+Lost or doubled writes come first, if there are any. Then come the downtime and the availability: the share of
 operations that were answered within their timeout, or without a rate their share of the clients' time. How fast a
 broadcast spread may follow it. Then come the metrics that have a threshold, those that the experiment file lists in
 `highlight`, the latency if it rose, and a line for the clients of each region.
@@ -18,7 +19,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.demand import demand_of
@@ -26,7 +26,9 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
+    bounds_text,
     format_bounds,
+    format_measured,
     format_rounded,
     join_nonempty,
     region_label,
@@ -34,10 +36,11 @@ from chaosctl.reports.formatting import (
     time_text,
 )
 from chaosctl.reports.harm import doubled_count
-from chaosctl.reports.summary import outage_name, overall_value, time_share_words, unit_of
+from chaosctl.reports.outages import downtime_notes
+from chaosctl.reports.summary import overall_value, time_share_words, unit_of
 from chaosctl.support.text import printable
 
-MAX_METRICS = 4
+MAX_METRICS = 5
 """Metrics that the opening shows, besides the latency."""
 
 MAX_REGIONS = 6
@@ -73,6 +76,7 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     harms = list(_harms(run, for_whole_run.get("lost-writes")))
     candidates = [
         *harms,
+        metric_highlight(run, "downtime", for_whole_run.get("downtime")),
         metric_highlight(run, "availability", for_whole_run.get("availability")),
         _stable_latency(run),
     ]
@@ -81,7 +85,7 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     candidates += [metric_highlight(run, threshold.metric, threshold) for threshold in scoped]
 
     # Metrics of the whole run follow, each once.
-    shown = {"availability", *(harm.name for harm in harms)}
+    shown = {"downtime", "availability", *(harm.name for harm in harms)}
     names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
     candidates += [metric_highlight(run, name, for_whole_run.get(name)) for name in names if name not in shown]
 
@@ -103,20 +107,20 @@ def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | Non
     if measured is None or measured.value is None:
         return None
     unit = unit_of(run, name)
-    notes = [time_share_words(run, name)]
+    notes = [time_share_words(run, name), bounds_text(measured)]
     if threshold is not None:
         notes.append(f"threshold{_scope_phrase(threshold)}: {format_bounds(threshold.min, threshold.max, unit)}")
         notes.append(threshold.unanswered)
     if name == "availability" and not (threshold and _has_scope(threshold)):
         notes.append(_availability_note(run))
-    if name == "longest-unavailability":
-        notes.append(_outage_note(run, threshold))
+    if name == "downtime" and not (threshold and _has_scope(threshold)):
+        notes += downtime_notes(run.recording)
     if (overall := overall_value(run, name)) and (precision_s := overall.extra.get("precision_s")):
         notes.append(f"polled, with a precision of {precision_s:.2g} s")
 
-    value = (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
+    value = format_measured(measured, unit)
     note = _with_warning(run, name, join_nonempty("; ", *notes))
-    subject = join_nonempty(", ", region_label(measured.region), measured.f, measured.type)
+    subject = join_nonempty(", ", region_label(measured.region), measured.fault, measured.f, measured.type)
     is_closed_loop = run.recording.info.is_closed_loop
     scope = scope_label(name, measured.phase, measured.side or "", subject, is_closed_loop=is_closed_loop)
     is_missed = threshold is not None and threshold.result == "fail"
@@ -141,26 +145,14 @@ def _with_warning(run: StoredRun, metric: str, note: str) -> str:
     return join_nonempty(", ", "disturbed", note) if is_disturbed else note
 
 
-def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
-    """Name the operation and side of the longest outage that a threshold covers, or of the whole run."""
-    scope = (threshold.phase, threshold.side or "", threshold.f or "") if threshold else ("all", "", "")
-    region = (threshold and threshold.region) or ""
-    values = run.metrics.values_of("longest-unavailability") if run.metrics else []
-    outages = [value for value in values if value.region == region]
-    longest = next((value for value in outages if (value.phase, value.side or value.node, value.f) == scope), None)
-    if longest is None or not outage_name(longest):
-        return ""
-    return f"{outage_name(longest)}, from {time_text(longest.extra['start_ns'])}"
-
-
 def _has_scope(threshold: ThresholdResult) -> bool:
-    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side, region or phase."""
-    return bool(threshold.f or threshold.type or threshold.side or threshold.region) or threshold.phase in PHASES
+    """Return whether a threshold covers only one operation (`f`), outcome (`type`), side, region, fault or phase."""
+    return bool(_scope_phrase(threshold))
 
 
 def _scope_phrase(threshold: ThresholdResult) -> str:
     """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
-    subject = threshold.f or threshold.type
+    subject = threshold.f or threshold.type or threshold.fault
     subject_phrase = f" for {subject}" if subject else ""
     side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
     side_phrase = f" on {side}" if side else ""
@@ -189,7 +181,7 @@ def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
         if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
             note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
             is_lower_bound = measured["faults"] is not None and measured["faults"].is_lower_bound
-            value = (">= " if is_lower_bound else "") + format_rounded(latencies["faults"], "ms")
+            value = format_measured(measured["faults"], "ms")
             yield Highlight(
                 name, value, _with_warning(run, name, note), PHASE_LABELS["faults"], repeats_outage=is_lower_bound
             )
@@ -219,21 +211,15 @@ def _regions(run: StoredRun) -> Iterator[Highlight]:
             usual = _regional_latency(run, region, calm)
             # If nothing was served, the only answers are those that waited for the end of the fault.
             latency = _regional_latency(run, region, "faults") if share.value else ""
-            during_faults = join_nonempty(", ", f"during faults {_rounded(share, 'share')}", latency)
+            during_faults = join_nonempty(", ", f"during faults {format_measured(share, 'share')}", latency)
             note = join_nonempty("; ", usual and f"{usual} {calm} faults", during_faults)
-        availability = _rounded(overall_value(run, "availability", region=region), "share")
+        availability = format_measured(overall_value(run, "availability", region=region), "share")
         yield Highlight(printable(f"availability in {region}"), availability, _with_warning(run, "availability", note))
 
 
 def _regional_latency(run: StoredRun, region: str, phase: str) -> str:
-    median = _rounded(overall_value(run, "latency-p50", phase, region=region), "ms")
+    median = format_measured(overall_value(run, "latency-p50", phase, region=region), "ms")
     return median and f"p50 {median}"
-
-
-def _rounded(measured: MeasuredValue | None, unit: str) -> str:
-    if measured is None or measured.value is None:
-        return ""
-    return (">= " if measured.is_lower_bound else "") + format_rounded(measured.value, unit)
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:

@@ -36,12 +36,14 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.decide import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.reports.fault_text import describe_damage
 from chaosctl.reports.formatting import join_nonempty
+from chaosctl.reports.outages import outage_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
@@ -90,7 +92,8 @@ def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: i
     """Say what clients saw from the start of these faults until that time, and who took over."""
     calls = calls_between(recording, faults[0].start_ns, until_ns)
     results = results_text(calls) if recording.info.has_clients else ""
-    return join_nonempty("; ", results, _leaders_text(recording, faults[-1], until_ns))
+    down = outage_text(recording, outages_of(recording).of_faults(faults))
+    return join_nonempty("; ", down and f"down {down}", results, _leaders_text(recording, faults[-1], until_ns))
 
 
 def calls_between(recording: Recording, start_ns: int, until_ns: int) -> list[Call]:

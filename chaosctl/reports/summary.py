@@ -30,6 +30,7 @@ from chaosctl.reports.formatting import (
     OF_CLIENT_TIME,
     SLICE_LABELS,
     format_bounds,
+    format_measured,
     format_metric,
     join_nonempty,
     region_label,
@@ -45,7 +46,7 @@ MAX_METRICS = 10
 """The number of metrics in a report without `--all`."""
 
 DEFAULT_METRICS = (
-    "longest-unavailability",
+    "downtime",
     "lost-writes",
     "stale-reads",
     "takeover-time",
@@ -99,7 +100,7 @@ def threshold_name(threshold: ThresholdResult) -> str:
     """Return "availability", or with a scope "availability (faults, minority, write)"."""
     metric = join_nonempty(" ", threshold.metric, threshold.type)
     phase = "" if threshold.phase == "all" else threshold.phase
-    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.f)
+    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.fault, threshold.f)
     return printable(f"{metric} ({scope})" if scope else metric)
 
 
@@ -109,11 +110,10 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     required = f"threshold: {format_bounds(threshold.min, threshold.max, unit)}"
     if threshold.value is None:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
-    at_least = ">= " if threshold.is_lower_bound else ""
-    value = join_nonempty(" ", format_metric(threshold.value, unit), time_share_words(run, threshold.metric))
+    value = join_nonempty(" ", format_measured(threshold, unit, format_metric), time_share_words(run, threshold.metric))
     basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
     explanation = " ".join(evidence.text for evidence in threshold.evidence)
-    return printable(join_nonempty(". ", f"{at_least}{value}, {required} ({basis})", explanation))
+    return printable(join_nonempty(". ", f"{value}, {required} ({basis})", explanation))
 
 
 # The metrics table.
@@ -132,11 +132,11 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     for name in _metrics_in_registry_order(metrics) if show_all else _main_metrics(run):
         metric = metrics[name]
         for part, by_phase in _slices_of(metric):
-            is_main_slice = not part.side and (not part.region or name in REGIONAL_METRICS)
+            is_main_slice = not (part.side or part.fault) and (not part.region or name in REGIONAL_METRICS)
             if not (is_main_slice or show_all):
                 continue
             label = _row_name(run, name, part)
-            cells = [_format_cell(metric, by_phase.get(phase)) for phase in phases]
+            cells = [format_measured(by_phase.get(phase), metric.unit, format_metric) for phase in phases]
             if set(cells) - {"", format_metric(0, metric.unit)} or (part.region and name == "availability"):
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
@@ -178,6 +178,7 @@ def _main_metrics(run: StoredRun) -> list[str]:
 class _Slice(NamedTuple):
     side: str
     region: str
+    fault: str
     type: str
 
 
@@ -186,7 +187,7 @@ def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredV
     slices: dict[_Slice, dict[str, MeasuredValue]] = {}
     for value in metric.values:
         if not value.f and not value.node:
-            slices.setdefault(_Slice(value.side, value.region, value.type), {})[value.phase] = value
+            slices.setdefault(_Slice(value.side, value.region, value.fault, value.type), {})[value.phase] = value
     ranks = {result: rank for rank, result in enumerate(get_args(Result))}
     ordered = sorted(slices, key=lambda part: (part.side, part.region, ranks.get(part.type, len(ranks))))
     return [(part, slices[part]) for part in ordered]
@@ -199,20 +200,10 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
 
 
 def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
-    """Return "operations, failed", "availability in 0.5 s, minority side" or "longest-unavailability (write)"."""
+    """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
     label = with_deadline(metric, {run.recording.info.timeout})
-    words = (part.type, part.side, region_label(part.region))
-    name = ", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)])
-    overall = overall_value(run, metric, side=part.side, region=part.region)
-    worst = outage_name(overall).removesuffix(f", {part.side} side")
-    return printable(f"{name} ({worst})" if worst else name)
-
-
-def _format_cell(metric: MeasuredMetric, value: MeasuredValue | None) -> str:
-    if value is None:
-        return ""
-    at_least = ">= " if value.is_lower_bound else ""
-    return at_least + format_metric(value.value, metric.unit)
+    words = (part.type, part.side, region_label(part.region), part.fault and f"fault {part.fault}")
+    return printable(", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)]))
 
 
 # Problems.
@@ -267,14 +258,6 @@ def overall_value(
     outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
     measured = run.metrics.find(metric, phase=phase, side=side, region=region, type=outcome)
     return None if measured is None or measured.value is None else measured
-
-
-def outage_name(value: MeasuredValue | None) -> str:
-    """Return whose outage a value of `longest-unavailability` is: "deposit, majority side". Otherwise return ""."""
-    if value is None or not {"f", "side"} <= value.extra.keys():
-        return ""
-    operation, side = value.extra["f"], value.extra["side"]
-    return printable(f"{operation}, {side} side" if side else str(operation))
 
 
 def unit_of(run: StoredRun, metric: str) -> str:

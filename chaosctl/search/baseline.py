@@ -28,7 +28,7 @@ from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.search.pool.local import JobFailure, Pool
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, median_upper_bound, plan_of, run_seed
 from chaosctl.search.statistics import Sample
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
@@ -62,6 +62,8 @@ class Baseline(msgspec.Struct, kw_only=True):
     seeds: list[SeedVerdict]
     metrics: dict[str, list[float | None]]
     """For each `MetricKey` as text, the value of each seed. None where a seed has no value."""
+    upper_bounds: dict[str, float] = {}
+    """For the times that have bounds, the median of the upper ones."""
 
     def sample(self, name: str, seed_count: int) -> Sample:
         """Return the values of a metric in the first seeds."""
@@ -105,7 +107,11 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure
                 by_seed = metrics.setdefault(name, [None] * len(results))
                 by_seed[position] = _round_for_storage(value)
     verdicts = [_seed_verdict(result) for result in results]
-    return Baseline(format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics)
+    finished = [result for result in results if isinstance(result, SeedResult)]
+    bounds = {name: round(bound, 6) for name in metrics if (bound := median_upper_bound(name, finished))}
+    return Baseline(
+        format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics, upper_bounds=bounds
+    )
 
 
 def _as_measured(experiment: Experiment) -> Experiment:

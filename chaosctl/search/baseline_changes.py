@@ -10,13 +10,15 @@ may be chance, and counts only if it is statistically significant. `alpha` is th
 
 A metric can get worse in three ways:
 
-- Its median moves in the wrong direction, by more than the tolerance.
+- Its median moves in the wrong direction, by more than the tolerance, and beyond the baseline's upper bound.
 - Most seeds no longer have a value.
 - More seeds have only a *lower bound*, such as the length of an outage that had not ended when the run did.
+
+Counts of internal work, such as messages, harm no client. So they can be worse only if the file names them.
 """
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from itertools import zip_longest
 from statistics import median
@@ -26,7 +28,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
-from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.metrics import INTERNAL_WORK, METRICS
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
@@ -90,7 +92,8 @@ def measure_changes(
     results = simulate(SCREENING_SEEDS)
     if is_edited or find_changes(before, from_results("", results), tolerance):
         results += simulate(SEEDS[len(SCREENING_SEEDS) :])
-    return find_changes(before, from_results("", results), tolerance)
+    named = {*experiment.highlight, *(threshold.metric for threshold in experiment.expect.thresholds)}
+    return find_changes(before, from_results("", results), tolerance, named)
 
 
 # What the user has edited.
@@ -140,13 +143,18 @@ def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple
 # Which differences are regressions.
 
 
-def find_changes(before: Baseline, now: Baseline, tolerance: float | None) -> list[BaselineChange]:
+def find_changes(
+    before: Baseline, now: Baseline, tolerance: float | None, named: Collection[str] = ()
+) -> list[BaselineChange]:
     """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size."""
     if tolerance is None:
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
     metric_alpha = ALPHA / max(1, len(names))  # Bonferroni: among dozens of metrics, some differ by chance.
     metric_changes = [_metric_change(name, before, now, tolerance, metric_alpha) for name in names]
+    for change in filter(None, metric_changes):
+        if change.is_worse and change.what in INTERNAL_WORK and change.what not in named:
+            change.is_worse, change.is_internal = False, True
     changes = [*_verdict_changes(before, now), *filter(None, metric_changes)]
     return sorted(changes, key=lambda change: (not change.is_worse, -_relative_size(change)))
 
@@ -197,6 +205,7 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         before=median(old.values()) if old else None,
         now=median(new.values()) if new else None,
         unit=load_metric(metric).unit,
+        upper_bounds=(before.upper_bounds.get(name, 0), now.upper_bounds.get(name, 0)),
         lost_seeds=max(0, len(old) - len(new)),
     )
     if not old:
@@ -226,7 +235,7 @@ def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: 
 
     old_median, new_median = median(old.values()), median(new.values())
     allowed = tolerance if change.unit == "share" else tolerance * abs(old_median)
-    if sign * (new_median - old_median) <= allowed + EPSILON:
+    if sign * (new_median - old_median) <= allowed + EPSILON or 0 < new_median <= change.upper_bounds[0]:
         return change
 
     higher, lower = (new, old) if sign > 0 else (old, new)

@@ -14,6 +14,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
+from statistics import median
 from sys import intern
 from typing import Self
 
@@ -69,6 +70,8 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """Values by metric and phase, with keys such as "availability/faults"."""
     lower_bounds: tuple[str, ...] = ()
     """The keys of `metrics` whose true value may be higher, such as the length of an outage that never ended."""
+    upper_bounds: dict[str, float] = {}
+    """For the times in `metrics` that the operations show only roughly, the most that they may have been."""
     is_disturbed: bool = False
     """Whether a busy machine changed the metrics."""
     is_complete: bool = True
@@ -98,6 +101,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
             violated=verdict.violated,
             metrics={key: float(value.value) for key, value in values.items() if value.value is not None},
             lower_bounds=tuple(key for key, value in values.items() if value.is_lower_bound),
+            upper_bounds={key: value.upper_bound for key, value in values.items() if value.bounds},
             is_disturbed=bool(verdict.disturbance),
             is_complete=run.recording.complete,
             folder=str(run.folder or ""),
@@ -109,6 +113,11 @@ class SeedResult(msgspec.Struct, kw_only=True):
         # differ with each run. So every number becomes 0.
         cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
         return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
+
+
+def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
+    """Return the median of a time's upper bounds, or 0 for a value without bounds."""
+    return median([result.upper_bounds[key] for result in results if key in result.upper_bounds] or [0])
 
 
 def run_seed(job: SeedJob) -> SeedResult:

@@ -429,12 +429,14 @@ def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
 
 
 def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
-    """Return the quantiles of one value. If some of them are only lower bounds, `at_least` names them."""
+    """Return the quantiles of one value, and of its `upper_bounds`. `at_least` names those that are lower bounds."""
     results = [result for result in results if name in result.metrics]
     measured = _quantiles(result.metrics[name] for result in results)
     at_most = _quantiles(math.inf if name in result.lower_bounds else result.metrics[name] for result in results)
     lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
-    return {"seeds": len(results), **measured, **({"at_least": lower_bounds} if lower_bounds else {})}
+    upper_bounds = [result.upper_bounds[name] for result in results if name in result.upper_bounds]
+    bounds = {"at_least": lower_bounds, "upper_bounds": upper_bounds and _quantiles(upper_bounds)}
+    return {"seeds": len(results), **measured, **{key: value for key, value in bounds.items() if value}}
 
 
 def _quantiles(values: Iterable[float]) -> dict[str, float]:

@@ -163,8 +163,7 @@ def test_an_election_adds_a_few_round_trips_and_syncs_to_the_timeout(run, hardwa
 @on_all_hardware
 def test_the_majority_rule_costs_the_larger_side_little(run, hardware):
     without_s, with_rule_s = (
-        run(f"split-brain/two-three-{name}").metric("longest-unavailability", side="majority")
-        for name in ("both-serve", "refuses")
+        run(f"split-brain/two-three-{name}").metric("downtime", side="majority") for name in ("both-serve", "refuses")
     )
     assert with_rule_s == pytest.approx(without_s, abs=0.02 + 2 * (hardware.trip_ms + hardware.sync_ms) / 1000)
 

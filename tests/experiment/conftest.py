@@ -143,11 +143,11 @@ FAULTS = {"crash": Crash, "partition": Partition, "delay": Delay, "loss": Loss}
 OPERATIONS_BY_WORKLOAD = {"leadership": ("who-leads",), "register": ("read", "write", "cas")}
 DIMENSIONS_BY_METRIC = {
     "availability": ("phase", "side", "f", "node"),
-    "longest-unavailability": ("phase",),
+    "downtime": ("phase",),
     "elections": (),
 }
 
-UNIT_BY_METRIC = {"availability": "share", "longest-unavailability": "s", "elections": "elections"}
+UNIT_BY_METRIC = {"availability": "share", "downtime": "s", "elections": "elections"}
 
 
 @pytest.fixture(scope="session")

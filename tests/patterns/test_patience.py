@@ -68,7 +68,7 @@ def test_the_default_patience_of_clients_does_not_hide_an_outage(simulate, overr
         system = { pattern = "raft", options = { election_timeout_min = "400ms", election_timeout_max = "500ms" } }
         workload.rate = 20
         faults = [{ kind = "crash", target = "leader", at = "2s" }]
-        expect.thresholds = [{ metric = "longest-unavailability", max = "200ms" }]
+        expect.thresholds = [{ metric = "downtime", max = "200ms" }]
     """
     run = simulate(experiment, 1, overrides)
 

@@ -250,7 +250,7 @@ def check_every_line(folder):
         else:
             node = text.removesuffix(" discards writes and adopts the data of another node")
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
-    outages = json.loads((folder / "metrics.json").read_text()).get("longest-unavailability", {"values": []})["values"]
+    outages = json.loads((folder / "metrics.json").read_text()).get("downtime", {"values": []})["values"]
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
     assert longest_s < 0.1 or any(re.search(" not served|served until", text) for _, text in facts)
     return [text for _, text in facts]

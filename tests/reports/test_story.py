@@ -70,10 +70,10 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
 
 def test_longest_unavailability_names_its_operation_and_side(store):
     run = store(run_with_isolated_node(), PASS)
-    run.experiment.highlight = ["longest-unavailability"]
+    run.experiment.highlight = ["downtime"]
     outage = story_of(run).metrics[1]
     assert (outage.value, outage.note) == ("0.992 s", "read, minority side, from 1.000 s")
-    assert "longest-unavailability (read, minority side)" in [row[0] for row in metric_table(run, show_all=False).rows]
+    assert "downtime (read, minority side)" in [row[0] for row in metric_table(run, show_all=False).rows]
 
 
 def test_no_row_of_metrics_is_all_zeros(store):

@@ -105,7 +105,7 @@ def test_an_isolated_region_keeps_its_nodes_together_and_counts_as_one_side(simu
     assert by_region(run, "availability", "faults") == pytest.approx([1, 0, 0], abs=0.1)
     minority = run.finished.metrics.find("availability", phase="faults", side="minority")
     assert minority.samples == pytest.approx(2 * 20, abs=5), "two seconds of the clients in eu and in asia"
-    assert by_region(run, "longest-unavailability")[:2] == pytest.approx([0, 2], abs=0.3)
+    assert by_region(run, "downtime")[:2] == pytest.approx([0, 2], abs=0.3)
 
 
 @pytest.mark.parametrize(

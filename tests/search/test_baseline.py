@@ -131,7 +131,7 @@ def test_an_outage_that_never_ended_is_no_improvement(unended_before, unended_no
 )
 def test_lower_bound_is_not_compared_as_an_exact_value(before, now, worse):
     def baseline_of(seconds, is_lower_bound):
-        key = "longest-unavailability/all"
+        key = "downtime/all"
         passed = {"verdict": "pass", "as_expected": True, "why": "", "metrics": {key: seconds}}
         return from_results("", [SeedResult(seed=n, lower_bounds=(key,) * is_lower_bound, **passed) for n in SEEDS])
 

@@ -159,13 +159,17 @@ class Phases(msgspec.Struct, frozen=True):
         return (MAJORITY, MINORITY) if has_both and self.are_nodes_peers else ()
 
     def side_at(self, node: str, time_ns: int) -> SideName | None:
-        """Return the side of a node, or None if no partition had sides at that time."""
+        """Return the name of a node's side, or None if no partition had sides at that time."""
+        side = self.side_of(node, time_ns)
+        return side.name if side else None
+
+    def side_of(self, node: str, time_ns: int) -> Side | None:
         sides = self.sides_by_node.get(node, [])
         started_count = bisect_right(sides, time_ns, key=attrgetter("start_ns"))
         if not started_count:
             return None
         latest = sides[started_count - 1]
-        return latest.name if time_ns < latest.end_ns else None
+        return latest if time_ns < latest.end_ns else None
 
 
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:

@@ -19,10 +19,10 @@ METRICS: dict[str, str] = {
     "operations": "chaosctl.analysis.metrics.clients:Operations",
     "throughput": "chaosctl.analysis.metrics.clients:Throughput",
     "availability": "chaosctl.analysis.metrics.clients:Availability",
-    "longest-unavailability": "chaosctl.analysis.metrics.outages:LongestUnavailability",
+    "downtime": "chaosctl.analysis.metrics.downtime:Downtime",
     "detect-time": "chaosctl.analysis.metrics.failover:DetectTime",
     "takeover-time": "chaosctl.analysis.metrics.failover:TakeoverTime",
-    "recovery-time": "chaosctl.analysis.metrics.recovery:RecoveryTime",
+    "recovery-time": "chaosctl.analysis.metrics.downtime:RecoveryTime",
     "latency-p50": "chaosctl.analysis.metrics.clients:LatencyP50",
     "latency-p95": "chaosctl.analysis.metrics.clients:LatencyP95",
     "latency-p99": "chaosctl.analysis.metrics.clients:LatencyP99",
@@ -60,6 +60,12 @@ METRICS: dict[str, str] = {
     "lost-writes": "chaosctl.analysis.metrics.consistency:LostWrites",
     "overdrawn": "chaosctl.analysis.metrics.consistency:Overdrawn",
 }
+
+INTERNAL_WORK = {
+    *("messages-per-operation", "syncs-per-operation", "messages-per-election", "elections", "ballots-wasted"),
+    *("redeliveries", "fenced-writes", "tasks-recovered", "mistake-rate", "busy-share", "queue-length"),
+}
+"""The metrics that count work inside a system. If clients suffer from more of it, another metric shows that."""
 
 
 def load(name: str) -> "Metric":

@@ -38,8 +38,8 @@ PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
 Direction = Literal["higher", "lower", ""]
 """Which values of a metric are better. It is empty for a count that is neither good nor bad."""
 
-Dimension = Literal["phase", "side", "f", "node", "region"]
-"""What a metric can be broken down by: the phase, the side of a partition, the operation, the node, or the region."""
+Dimension = Literal["phase", "side", "f", "node", "region", "fault"]
+"""What a metric can be broken down by: the phase, side of a partition, operation, node, region or fault."""
 
 
 class Metric(Protocol):

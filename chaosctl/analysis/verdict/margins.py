@@ -16,13 +16,13 @@ from typing import NamedTuple, cast
 from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.phases import ALL, PhaseName
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.analysis.metrics.clients import LatencyP50, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.metric import Metric
-from chaosctl.analysis.metrics.outages import outages_by_slice
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.machine import DELAY_COST, disturbed_spans
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
@@ -55,7 +55,8 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
     match metric.unit, metric.better:
         case "s" | "ms", "lower":
             unit_ns = NS_PER_UNIT[metric.unit]
-            low, high = value - harmed.time_ns / unit_ns, value + hidden.time_ns / unit_ns
+            low, high = measured.bounds or (value, value)
+            low, high = low - harmed.time_ns / unit_ns, high + hidden.time_ns / unit_ns
             if isinstance(metric, LatencyP50):
                 # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
                 selection = slice_of(measured)
@@ -112,12 +113,12 @@ def _harmed_spans(recording: Recording) -> list[Span]:
 
     # One late heartbeat may start an outage that lasts for the rest of a fault.
     outages = []
-    for selection, of_slice in outages_by_slice(demand_of(recording)).items():
+    for selection in (each for each in demand_of(recording).by_slice if each.phase == ALL):
         under_way_ns = _slowest_answer_ns(recording, selection)
         outages += [
-            (outage.start_ns, outage.end_ns)
-            for outage in of_slice
-            if overlapping_spans(spans, (outage.start_ns, outage.start_ns + under_way_ns))
+            outage.span
+            for outage in outages_of(recording).select(selection)
+            if outage.seconds and overlapping_spans(spans, (outage.start_ns, outage.start_ns + under_way_ns))
         ]
     return merge_spans([*spans, *outages])
 

@@ -24,9 +24,10 @@ from chaosctl.analysis.metrics import load
 from chaosctl.analysis.metrics.clients import LatencyP50
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
+from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.latencies import latencies_by_slice, waited_ns
 from chaosctl.analysis.metrics.metric import Observed
-from chaosctl.analysis.metrics.outages import outages_by_slice
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.support.units import NS_PER_MS
 
 MAX_GROUPS = 3
@@ -100,24 +101,16 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
 
 
 def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    demand = demand_of(recording)
-    outages = outages_by_slice(demand)[selection._replace(phase=ALL)]
-    if selection.phase != ALL:
-        outages = [part for outage in outages for part in outage.within(demand.phases.spans(selection.phase))]
-    if not outages or not _is_too_high(threshold):
-        return None
-    longest = max(outages, key=lambda outage: outage.seconds)
-    calls = [call for call in longest.calls if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
-    return _Missed(calls, f"In the longest outage, {count_text(len(calls), f'{longest.f} operation')} went unserved")
+    longest = max(outages_of(recording).select(selection, threshold.fault or ""), key=lambda gap: gap.seconds)
+    calls = [call for call in longest.missed if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
+    claim = f"In the longest outage, {count_text(len(calls), f'{longest.f} operation'.lstrip())} failed or waited"
+    return _Missed(calls, claim) if _is_too_high(threshold) else None
 
 
 def _after_faults(threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed | None:
-    if not _is_too_high(threshold):
-        return None
-    demand = demand_of(recording)
-    later = _distinct([sample.call for sample in demand.samples if sample.phase == AFTER])
-    calls = [call for call in later if demand.is_affected(call) and demand.phases.phase_at(call.due_ns) == AFTER]
-    return _Missed(calls, f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung")
+    calls = _distinct([call for gap in recoveries_of(recording) for call in gap.missed if call.due_ns >= gap.start_ns])
+    claim = f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung"
+    return _Missed(calls, claim) if _is_too_high(threshold) else None
 
 
 def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
@@ -148,7 +141,7 @@ _FINDERS: dict[str, Callable[[ThresholdResult, Slice, Recording], _Missed | None
     "latency-p99": _slow,
     "latency-max": _slow,
     "operations": _of_type,
-    "longest-unavailability": _of_longest_outage,
+    "downtime": _of_longest_outage,
     "recovery-time": _after_faults,
     "stale-reads": _stale,
     "lost-writes": _lost,

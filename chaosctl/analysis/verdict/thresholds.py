@@ -9,7 +9,7 @@ Its result is unknown in four cases:
 - The selection matches no value of the run, or several.
 - The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
   So a latency whose percentile has timed out misses any `max` up to the timeout, and leaves a higher one unknown.
-- The metric has a `doubt` about a `max` that it meets, because a default has decided that.
+- The threshold lies between the bounds of the value, because clients asked too rarely to tell.
 - A busy machine disturbed the run by enough to explain the margin between value and threshold (see `margins.py`).
 """
 
@@ -22,28 +22,32 @@ from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics import METRICS, load
+from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
 from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.margins import idle_range, slice_of
 from chaosctl.analysis.verdict.missed_thresholds import explain_missed
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.support.text import plural, with_unit
+from chaosctl.support.units import NS_PER_S, round_rate
+
+RATE_HEADROOM = 4
+"""The bounds of a time narrow in proportion to the rate, but only on average, and the value moves within them."""
+
+MIN_MARGIN = 0.05
+"""A value that is closer to its threshold than this share would need an absurd rate, and varies by more anyway."""
 
 
 def judge_thresholds(
     thresholds: Sequence[Threshold], metrics: RunMetrics, recording: Recording
 ) -> list[ThresholdResult]:
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
-    results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
+    results = [_judge_threshold(threshold, metrics, recording) for threshold in thresholds]
     disturbance = describe_disturbance(recording)
     for threshold, judged in zip(thresholds, results, strict=True):
         if judged.result == Verdict.FAIL:
             [measured] = _select(threshold, metrics)
             judged.evidence = explain_missed(judged, slice_of(measured), recording)
-        elif judged.result == Verdict.PASS and (doubt := getattr(load(threshold.metric), "doubt", None)):
-            [measured] = _select(threshold, metrics)
-            if why := doubt(recording, slice_of(measured), threshold.max):
-                judged.result, judged.why = Verdict.UNKNOWN, why
         if disturbance and _machine_may_explain(threshold, judged, metrics, recording):
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
             judged.result = Verdict.UNKNOWN
@@ -58,24 +62,20 @@ def _machine_may_explain(
     """Return whether the result of a disturbed run could be different on an idle machine."""
     if judged.value is None or not judged.samples:
         return True
-    minimum = -inf if threshold.min is None else threshold.min
-    maximum = inf if threshold.max is None else threshold.max
     metric = load(threshold.metric)
-    if not getattr(metric, "depends_on_time", True) or (getattr(metric, "counts_violations", False) and maximum == 0):
+    forbids_violations = getattr(metric, "counts_violations", False) and threshold.max == 0
+    if forbids_violations or not getattr(metric, "depends_on_time", True):
         # The metric counts damage, such as lost writes. Delays cause none, so `max` is decided as a check would be.
         # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-        return judged.value < minimum
+        return threshold.min is not None and judged.value < threshold.min
     if threshold.metric not in METRICS:
         return True  # We cannot know what a delay does to the user's own metric.
 
     [measured] = _select(threshold, metrics)
-    low, high = idle_range(metric, measured, recording)
-    is_always_met = minimum <= low and high <= maximum
-    is_always_missed = high < minimum or maximum < low
-    return not (is_always_met or is_always_missed)
+    return _is_undecided(threshold, *idle_range(metric, measured, recording))
 
 
-def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
+def _judge_threshold(threshold: Threshold, metrics: RunMetrics, recording: Recording) -> ThresholdResult:
     """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
     judged = ThresholdResult(
         metric=threshold.metric,
@@ -83,6 +83,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
         phase=threshold.phase,
         side=threshold.side,
         region=threshold.region,
+        fault=threshold.fault,
         f=threshold.f,
         type=threshold.type,
         min=threshold.min,
@@ -104,12 +105,18 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
     unit = metrics[threshold.metric].unit
     judged.is_lower_bound = measured.is_lower_bound
     judged.unanswered = _unanswered_text(measured)
-    if judged.is_lower_bound and not _is_conclusive(threshold, judged.value):
-        judged.why = f"At least {_amount(judged.value, unit)}: the run shows only a lower bound."
+    judged.bounds = measured.bounds
+    low, high = measured.bounds or (judged.value, judged.value)
+    if judged.is_lower_bound and _is_undecided(threshold, low, inf):
+        judged.why = f"At least {_amount(low, unit)}: the run shows only a lower bound."
         if judged.unanswered:
-            judged.why = f"At least {_amount(judged.value, unit)}, but it may be more: {judged.unanswered}."
+            judged.why = f"At least {_amount(low, unit)}, but it may be more: {judged.unanswered}."
         if "timed_out" in measured.extra:
             judged.why += " To measure it, raise `timeout` in [workload]."
+        return judged
+    if _is_undecided(threshold, low, high):
+        advice = _rate_advice(threshold, judged.value, high - low, demand_of(recording))
+        judged.why = f"Clients asked too rarely to tell: it lasted between {low:.3g} and {high:.3g} s. {advice}"
         return judged
     judged.result, why = _compare(threshold, judged.value, unit)
     judged.why = f">= {why}" if judged.is_lower_bound else why
@@ -128,9 +135,8 @@ def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredVal
         side, node = threshold.side, ""
     else:
         side, node = "", threshold.side or ""
-    wanted = (threshold.phase, side, node, threshold.region or "", threshold.f or "")
-    values = metrics.values_of(threshold.metric)
-    return [value for value in values if (value.phase, value.side, value.node, value.region, value.f) == wanted]
+    wanted = Slice(threshold.phase, side, threshold.f or "", node, threshold.region or ""), threshold.fault or ""
+    return [value for value in metrics.values_of(threshold.metric) if (slice_of(value), value.fault) == wanted]
 
 
 def _select_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
@@ -153,6 +159,7 @@ def _why_no_value(threshold: Threshold) -> str:
         "phase": phase,
         "side": threshold.side,
         "region": threshold.region,
+        "fault": threshold.fault,
         "f": threshold.f,
         "type": threshold.type,
     }
@@ -171,11 +178,24 @@ def _unanswered_text(measured: MeasuredValue) -> str:
     return "; ".join(f"{count} {plural(count, 'operation')} {phrase}" for phrase, count in counts.items() if count)
 
 
-def _is_conclusive(threshold: Threshold, lower_bound: float) -> bool:
-    """Return whether every value from `lower_bound` upwards gives the same verdict."""
-    if threshold.max is not None:
-        return lower_bound > threshold.max
-    return threshold.min is not None and lower_bound >= threshold.min
+def _is_undecided(threshold: Threshold, low: float, high: float) -> bool:
+    """Return whether some values from `low` to `high` meet a threshold, and others miss it."""
+    minimum = -inf if threshold.min is None else threshold.min
+    maximum = inf if threshold.max is None else threshold.max
+    return low < minimum <= high or low <= maximum < high
+
+
+def _rate_advice(threshold: Threshold, value_s: float, width_s: float, demand: Demand) -> str:
+    """Advise the rate at which bounds that are now `width_s` apart would no longer reach the threshold."""
+    if threshold.max == 0:
+        return "No rate can prove a time of 0, so set `max` to the longest that you would accept."
+    limit_s = min(filter(None, (threshold.min, threshold.max)), key=lambda limit: abs(limit - value_s))
+    if demand.has_rate:
+        margin_s = max(abs(limit_s - value_s), MIN_MARGIN * limit_s)
+        rate = RATE_HEADROOM * width_s / margin_s * len(demand.calls) * NS_PER_S / demand.phases.end_ns
+    else:  # Clients that hang send nothing, so their value says little.
+        rate = RATE_HEADROOM / (MIN_MARGIN * limit_s)
+    return f"Set workload.rate = {round_rate(rate):g}."
 
 
 def _compare(threshold: Threshold, value: float, unit: str) -> tuple[Verdict, str]:

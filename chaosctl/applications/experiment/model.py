@@ -5,9 +5,8 @@ from typing import Any, ClassVar, Literal
 from pydantic import Field
 
 from chaosctl.applications.experiment.trials import TrialTable
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import ScriptStep, Stage
-from chaosctl.faults.plan import fault_names
 from chaosctl.services.experiment.application_model import ApplicationExperiment, ApplicationLoad
 
 # For pydantic, a class variable in place of an inherited field is a constant, and no key. mypy does not know that.

@@ -15,7 +15,7 @@ that already has an error, because a second message would only mislead.
 from collections.abc import Collection
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -58,6 +58,7 @@ def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
         "f": _operation_error(scope, threshold, dimensions),
         "side": _side_error(scope, threshold, dimensions),
         "region": _region_error(scope, threshold, dimensions),
+        "fault": _fault_error(scope, threshold, dimensions),
         "type": _type_error(scope, threshold),
     }
     return {key: error for key, error in errors.items() if error is not None}
@@ -150,6 +151,17 @@ def _region_error(scope: Scope, threshold: Threshold, dimensions: Collection[str
     if client_regions and region in (scope.regions or ()) and region not in client_regions:
         return f"{region} has no clients, because it is not in workload.regions."
     return None
+
+
+def _fault_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str | None:
+    if threshold.fault is None or scope.diagnostics.has_error_at("faults"):
+        return None
+    if "fault" not in dimensions:
+        return f"{threshold.metric} has no values per fault. Remove this key."
+    if threshold.phase != "all" or threshold.side or threshold.region or threshold.f:
+        return "does not go with `phase`, `side`, `region` or `f`. Remove those keys, or this one."
+    names = fault_names(scope.experiment.faults)
+    return None if threshold.fault in names else unknown_name_text("fault", threshold.fault, names)
 
 
 def _type_error(scope: Scope, threshold: Threshold) -> str | None:

@@ -22,7 +22,14 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.reports.formatting import PHASE_LABELS, format_compared, format_metric, join_nonempty, time_text
+from chaosctl.reports.formatting import (
+    PHASE_LABELS,
+    format_compared,
+    format_median,
+    format_metric,
+    join_nonempty,
+    time_text,
+)
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.html.range_page import range_page
 from chaosctl.reports.html.search_page import (
@@ -167,8 +174,7 @@ def _total(series: Series, column: int, document: CompareDocument) -> str:
     values = {(one["metric"], one["phase"], *one["slice"]): one for one in document["metrics"]}
     for name, key, words in TOTALS:
         if name == series["name"] and key in values and (value := values[key]["values"][column]):
-            median = format_compared(value["median"], values[key]["unit"])
-            return join_nonempty(" ", "at least" if value["at_least"] else "", median, words)
+            return join_nonempty(" ", format_median(value, values[key]["unit"], at_least="at least"), words)
     return "" if series["kind"] == "fault" else "not measured"
 
 

@@ -122,6 +122,7 @@ def _run_page(run: StoredRun) -> str:
         operations=operations,
         has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
+        outages=list(plots.outage_spans(run.recording, scale)),
         evidence=zip(explanations, drawings, strict=True),
         quotes=quotes_of(run),
         logs=merged_logs(run, MAX_LOG_LINES),

@@ -28,9 +28,10 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
+from chaosctl.analysis.metrics.outages import notable_outages, outages_of
 from chaosctl.reports.episodes import Episodes
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
-from chaosctl.reports.formatting import SLICE_LABELS, format_metric, time_text, time_ticks
+from chaosctl.reports.formatting import SLICE_LABELS, format_metric, span_text, time_text, time_ticks
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -316,6 +317,14 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
 
     windows = availability_windows(recording, window_count, length_ns=length_ns)
     return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
+
+
+def outage_spans(recording: Recording, scale: Scale) -> Iterator[AvailabilitySpan]:
+    """Yield the outages of the system. Availability hides those that clients have waited out."""
+    for outage in notable_outages(outages_of(recording).of_system):
+        left, right = scale.x(outage.start_ns), scale.x(min(outage.end_ns, scale.end_ns))
+        text = f"{span_text(outage.seconds)} from {time_text(outage.start_ns)}"
+        yield AvailabilitySpan(left, round(right - left, 2), 0, text)
 
 
 def _window_length_ns(end_ns: int, ideal_count: int) -> int:

@@ -19,7 +19,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.search_documents import CompareDocument, SweepDocument, label_text
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.reports.formatting import PHASE_LABELS, format_rounded, scope_label
+from chaosctl.reports.formatting import PHASE_LABELS, format_rounded, scope_label, with_bounds
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, compare_answer, sweep_text
 from chaosctl.reports.summary import main_metric, unit_of
 from chaosctl.support.errors import BadInput
@@ -41,6 +41,7 @@ class Sample(NamedTuple):
     is_disturbed: bool = False
     is_unexpected: bool = False
     """Whether the verdict of its run was not the expected one."""
+    upper_bound: float = 0
 
 
 @dataclass(frozen=True)
@@ -59,8 +60,9 @@ class Trend:
         """Return "87.8 %", ">= 2.10 s" or "not measured"."""
         if sample.value is None:
             return "not measured"
-        value = format_rounded(sample.value, self.unit)
-        return f"{'>= ' if sample.is_lower_bound else ''}{value}{' (disturbed)' if sample.is_disturbed else ''}"
+        text = format_rounded(sample.value, self.unit)
+        text = with_bounds(text, sample.value, sample.upper_bound, is_lower_bound=sample.is_lower_bound)
+        return f"{text}{' (disturbed)' if sample.is_disturbed else ''}"
 
     def points(self) -> Iterator[tuple[float, float, Sample]]:
         """Yield the x and y of each sample. One without a value is at half height."""
@@ -93,7 +95,8 @@ def of_sweep(document: SweepDocument) -> list[Trend]:
     trends = []
     for name in _availability_and_main(names, document["highlight"]):
         spread = document["metrics"][f"{name}/all"]
-        samples = {at: Sample(at, float(spread[at]), at in spread.get("at_least", ())) for at in sweep_text.QUANTILES}
+        lower, upper = spread.get("at_least", ()), spread.get("upper_bounds", {})
+        samples = {at: Sample(at, spread[at], at in lower, upper_bound=upper.get(at, 0)) for at in sweep_text.QUANTILES}
         note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
         scope = scope_label(name, is_closed_loop=document["is_closed_loop"])
         trends.append(Trend(printable(name), spread["unit"], samples["median"], list(samples.values()), note, scope))
@@ -110,8 +113,9 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
         for column, value in zip(document["columns"], rows[name]["values"], strict=True):
             label = printable(label_text(column["label"]))
             median, is_lower_bound = (value["median"], value["at_least"]) if value else (None, False)
+            upper_bound = value["upper_bound"] if value else 0
             is_disturbed = bool(column["disturbed"]) and depends_on_time(name)
-            samples.append(Sample(label, median, is_lower_bound, is_disturbed, is_unexpected=column["exit_code"] != 0))
+            samples.append(Sample(label, median, is_lower_bound, is_disturbed, column["exit_code"] != 0, upper_bound))
         word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
         worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
         scope = scope_label(name, is_closed_loop=document["columns"][samples.index(worst)]["is_closed_loop"])
@@ -139,7 +143,7 @@ def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, met
     if measured is None or measured.value is None or not math.isfinite(measured.value):
         return Sample(label, is_unexpected=is_unexpected)
     is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(name)
-    return Sample(label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected)
+    return Sample(label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected, measured.upper_bound)
 
 
 def _availability_and_main(measured: Sequence[str], highlighted: Sequence[str]) -> list[str]:

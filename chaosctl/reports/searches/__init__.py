@@ -16,7 +16,7 @@ CLIENT_METRICS = (
     "latency-p50",
     "latency-p95",
     "throughput",
-    "longest-unavailability",
+    "downtime",
     "recovery-time",
     "lost-writes",
     "stale-reads",

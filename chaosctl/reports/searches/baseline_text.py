@@ -17,7 +17,15 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
 from chaosctl.reports.commands import run_command
-from chaosctl.reports.formatting import CLOSED_LOOP_NOTE, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
+from chaosctl.reports.formatting import (
+    CLOSED_LOOP_NOTE,
+    PHASE_LABELS,
+    SLICE_LABELS,
+    format_compared,
+    format_ratio,
+    join_nonempty,
+    with_bounds,
+)
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
@@ -114,6 +122,9 @@ def caveats_of(comparison: BaselineComparison) -> list[str]:
         if changes:
             names = ", ".join(map(_metric_label, changes[:MAX_KEYS]))
             notes.append(f"{gap}: {names}{', and more' if changes[MAX_KEYS:] else ''}.")
+    internal = {change.what: change for change in tolerated if change.is_internal}
+    if work := ", ".join(f"{_metric_label(change)} {_format_difference(change)}" for change in internal.values()):
+        notes.append(f"More internal work, which fails only if `highlight` or a threshold names it: {work}.")
     omitted = len(_metric_regressions(comparison)) - MAX_METRICS
     if omitted > 0:
         notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")
@@ -150,10 +161,10 @@ def _purpose_of_rerun(change: BaselineChange) -> str:
 
 
 def _main_regression(comparison: BaselineComparison) -> BaselineChange:
-    """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
+    """Return the change that a reader should know first: a verdict, what clients saw, or else what changed most."""
     regressions = _regressions(comparison)
     for change in regressions:
-        if change.what in ("verdict", "availability") and not change.side:
+        if change.what in ("verdict", "downtime", "availability") and not change.side:
             return change
     return regressions[0]
 
@@ -188,7 +199,9 @@ def _regression_sentence(change: BaselineChange) -> str:
 
 
 def _before_and_now(change: BaselineChange) -> tuple[str, str]:
-    return format_compared(change.before, change.unit), format_compared(change.now, change.unit)
+    pairs = zip((change.before, change.now), change.upper_bounds, strict=True)
+    before, now = (with_bounds(format_compared(value, change.unit), value or 0, bound) for value, bound in pairs)
+    return before, now
 
 
 def _metric_label(change: BaselineChange) -> str:
@@ -206,14 +219,14 @@ def _format_difference(change: BaselineChange) -> str:
     if change.unit == "share":
         return f"{100 * difference:+.3g} points"
     if change.before == 0:
-        return "was 0"
-    return f"{100 * difference / abs(change.before):+.3g} %"
+        return "new" if any(change.upper_bounds) else "was 0"
+    return format_ratio(1 + difference / abs(change.before))
 
 
 def _tolerated_lines(comparison: BaselineComparison) -> Iterator[str]:
     """Yield lines for the changes that are not regressions."""
     if comparison.changes:
-        yield "  These metrics changed, but within the tolerance or for the better:"
+        yield "  These metrics changed, but none of that counts as worse:"
     for change in comparison.changes[:MAX_METRICS]:
         before, now = _before_and_now(change)
         text = printable(change.why) or f"{before} before, {now} now"

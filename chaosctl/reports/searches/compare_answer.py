@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
-from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_compared, join_nonempty
+from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_median, join_nonempty
 from chaosctl.reports.searches import CLIENT_METRICS, range_answer
 from chaosctl.support.text import plural, printable
 
@@ -53,7 +53,7 @@ WORDINGS = {
     "latency-p50": ("had a median latency of {}", "of {}"),
     "latency-p95": ("had a p95 latency of {}", "of {}"),
     "latency-p99": ("had a p99 latency of {}", "of {}"),
-    "longest-unavailability": ("had an outage of {}", "of {}"),
+    "downtime": ("was down for {}", "for {}"),
     "takeover-time": ("needed {} for the takeover", "{}"),
     "detect-time": ("suspected its leader after {}", "after {}"),
     "recovery-time": ("recovered in {}", "in {}"),
@@ -276,9 +276,8 @@ class _Narrator:
     def _value_text(self, side: Side, metric: ComparedMetric) -> str:
         value = side.value
         unit = "" if metric["metric"] == "throughput" else metric["unit"]  # Its wording has the unit.
-        bound = "at least " if value["at_least"] else ""
         coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
-        return bound + format_compared(value["median"], unit) + coverage
+        return format_median(value, unit, at_least="at least") + coverage
 
     def _name(self, side: Side) -> str:
         name = _label_text([side.name])

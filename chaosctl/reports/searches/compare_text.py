@@ -42,6 +42,8 @@ from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
     format_compared,
+    format_median,
+    format_ratio,
     join_nonempty,
     with_deadline,
 )
@@ -331,27 +333,23 @@ def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
 
 # The cell of a metric.
 
-MIN_CHANGE_AS_FACTOR = 10
-"""A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
-
 
 def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> Cell:
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
     is_lower_bound, lacks_seeds = value["at_least"], value["seeds"] < seeds
-    prefix = ">= " if is_lower_bound else ""
     suffix = f" [{value['seeds']}]" if lacks_seeds else ""
     change = ""
     if details and "difference" in value:
         change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
-    return Cell(prefix + format_compared(value["median"], unit) + suffix, change, is_lower_bound, lacks_seeds)
+    return Cell(format_median(value, unit) + suffix, change, is_lower_bound, lacks_seeds)
 
 
 def spread_text(value: ColumnValue, unit: str) -> str:
     """Return a median with the range of its seeds."""
-    median, low, high = (format_compared(number, unit) for number in (value["median"], value["min"], value["max"]))
-    return (">= " if value["at_least"] else "") + (median if low == high else f"{median} ({low} to {high})")
+    low, high = format_compared(value["min"], unit), format_compared(value["max"], unit)
+    return format_median(value, unit) + ("" if low == high else f" ({low} to {high})")
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:
@@ -373,8 +371,8 @@ def _format_interval(value: ColumnValue, unit: str) -> str:
 def _format_difference(value: ColumnValue, unit: str) -> str:
     """Format a column's difference from the first column.
 
-    A share differs by percentage points, "-7.0pp". Other metrics differ by percent, "+25%", or by a factor, "x12", if
-    that is large. If the first column has 0, there is no percentage, and the difference keeps its unit.
+    A share differs by percentage points, "-7.0pp". Other metrics differ as `format_ratio` says.
+    If the first column has 0, there is no percentage, and the difference keeps its unit.
     """
     difference = value["difference"]
     if not difference:
@@ -384,9 +382,7 @@ def _format_difference(value: ColumnValue, unit: str) -> str:
     first_median = value["median"] - difference
     if first_median == 0:
         return f"+{format_compared(difference, unit)}"
-    if difference / first_median >= MIN_CHANGE_AS_FACTOR:
-        return f"x{value['median'] / first_median:,.0f}"
-    return f"{_format_signed(100 * difference / first_median)}%"
+    return format_ratio(value["median"] / first_median)
 
 
 def _format_signed(number: float) -> str:

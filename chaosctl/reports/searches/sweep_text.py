@@ -25,7 +25,7 @@ from typing import Any
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.formatting import CLIENT_KINDS, CLOSED_LOOP_NOTE, format_metric, join_nonempty
+from chaosctl.reports.formatting import CLIENT_KINDS, CLOSED_LOOP_NOTE, format_metric, join_nonempty, with_bounds
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
@@ -237,13 +237,15 @@ def metric_rows(
 
 
 def _quantile_text(metric: Spread, quantile: str) -> str:
-    prefix = ">= " if quantile in metric.get("at_least", ()) else ""
-    return prefix + format_metric(metric[quantile], metric["unit"])
+    text, upper_bound = format_metric(metric[quantile], metric["unit"]), metric.get("upper_bounds", {}).get(quantile, 0)
+    return with_bounds(text, metric[quantile], upper_bound, is_lower_bound=quantile in metric.get("at_least", ()))
 
 
 def _is_always_zero(metric: Spread) -> bool:
     """Return whether a metric was 0 with every seed. It then gets no row."""
-    return "at_least" not in metric and all(metric[quantile] == 0 for quantile in QUANTILES)
+    return metric.keys().isdisjoint(("at_least", "upper_bounds")) and all(
+        metric[quantile] == 0 for quantile in QUANTILES
+    )
 
 
 def metrics_note(document: SweepDocument, keys: Collection[str]) -> str:

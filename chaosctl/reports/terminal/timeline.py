@@ -1,6 +1,7 @@
 """A run's timeline in characters: availability and faults as rows over one time axis.
 
     availability  ██████████___▃████████████████
+    outage                  ███
     crash                   ██████████
                   0 s       1 s       2 s
 
@@ -10,7 +11,7 @@ The height of a sign shows the availability in its window: the share of operatio
 partition split the nodes, the majority side and the minority side each get such a row too.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Literal
 
 import msgspec
@@ -19,6 +20,7 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
+from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
 from chaosctl.reports.fault_text import name_and_kind
 from chaosctl.reports.formatting import time_ticks
 from chaosctl.reports.symbols import Symbols
@@ -76,8 +78,8 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
     rows = [Row("availability", "".join(levels), kind="availability")]
     for label, side in sides.items():
         rows.append(Row(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
-    for label, occurrences in faults:
-        rows.append(Row(label, _fault_bar(occurrences, axis, symbols), kind="fault"))
+    for label, occurrences in [("outage", notable_outages(outages_of(run.recording).of_system)), *faults]:
+        rows.append(Row(label, _bar(occurrences, axis, symbols), kind="fault"))
     rows.append(Row("", ticks(axis), kind="axis"))
 
     return [Row(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows if row.signs.strip()]
@@ -104,8 +106,8 @@ def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str,
         yield printable(name_and_kind(group[0].row) if has_one_name else kind), group
 
 
-def _fault_bar(occurrences: list[FaultPeriod], axis: Axis, symbols: Symbols) -> str:
-    """Fill the columns in which a fault was active."""
+def _bar(occurrences: Sequence[FaultPeriod | Gap], axis: Axis, symbols: Symbols) -> str:
+    """Fill the columns in which a fault was active, or an outage lasted."""
     active = {column for fault in occurrences for column in axis.columns_between(fault.start_ns, fault.end_ns)}
     return "".join(symbols.fault if column in active else " " for column in range(axis.columns))
 

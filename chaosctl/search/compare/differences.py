@@ -17,6 +17,7 @@ from chaosctl.analysis.history.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.experiment.model import SIDES
 from chaosctl.search.compare import Column, ColumnResult
+from chaosctl.search.seed_job import median_upper_bound
 from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_needed
 
 METRICS_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
@@ -40,11 +41,19 @@ class Values(NamedTuple):
     measured: Sample
     at_most: Sample
     """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
+    upper_bound: float = 0
+    """See `median_upper_bound`."""
 
     @classmethod
     def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "Values":
         measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
-        return cls(measured, measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds})
+        at_most = measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds}
+        return cls(measured, at_most, median_upper_bound(name, results.values()))
+
+    @property
+    def highest_median(self) -> float:
+        """The most that the median may be, whatever its bounds hide."""
+        return max(self.upper_bound, median(self.at_most.values()))
 
     @property
     def is_median_exact(self) -> bool:
@@ -64,7 +73,8 @@ def find_differences(
         values = [_undisturbed_values(metric, column) for column in columns]
         medians = {column: value["median"] for column, value in enumerate(metric["values"]) if value}
         for a, b in pairs:
-            if values[a].measured and values[b].measured and values[a] != values[b]:
+            one, other = values[a], values[b]
+            if one.measured and other.measured and (one.measured, one.at_most) != (other.measured, other.at_most):
                 higher, lower = (a, b) if medians[a] > medians[b] else (b, a)
                 margin = SHARE_MARGIN if metric["unit"] == "share" else RELATIVE_MARGIN * abs(medians[higher])
                 p_value = _p_value(values[higher], values[lower], margin)
@@ -95,8 +105,8 @@ def _undisturbed_values(metric: ComparedMetric, column: Column) -> Values:
 
 
 def _p_value(higher: Values, lower: Values, margin: float) -> float:
-    """A variant is lower only if it would be so whatever its lower bounds hide."""
+    """A variant is lower only if it would be so whatever its bounds hide."""
     at_most = {seed: value + margin for seed, value in lower.at_most.items()}
-    if median(at_most.values()) >= median(higher.measured.values()):
+    if lower.highest_median + margin >= median(higher.measured.values()):
         return 1.0
     return difference_p_value(higher.measured, at_most)

@@ -5,8 +5,8 @@ The document has each column's verdicts and each metric's median over the seeds.
 the first column's if the difference is significant in a two-sided test.
 
 With `compare --command`, the first column is the old version of a user's program, and the others are new versions.
-Only failed checks, missed thresholds and availability then decide the exit code. Among dozens of other metrics, some
-always differ by chance.
+Only failed checks, missed thresholds, downtime and availability then decide the exit code. Among dozens of other
+metrics, some always differ by chance.
 """
 
 import math
@@ -38,6 +38,12 @@ from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, bootstrap_interval, is_significantly_higher
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.units import NS_PER_S
+
+REGRESSIONS = {
+    MetricKey("downtime", ALL): "downtime rose by {:.2f} s",
+    MetricKey("availability", ALL): "availability fell by {:.2%}",
+}
+"""The values in which a new version must not be worse, each with its sentence."""
 
 
 def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> CompareDocument:
@@ -108,8 +114,9 @@ def describe_regressions(document: CompareDocument) -> list[str]:
                 regressions.append(f"{name}: {check} failed in {seeds}, and never before")
         for metric in document["metrics"]:
             value = metric["values"][number]
-            if _is_overall_availability(metric) and value and value.get("rating") == "worse":
-                regressions.append(f"{name}: availability fell by {-value['difference']:.2%}")
+            key = MetricKey(metric["metric"], metric["phase"], tuple(metric["slice"]))
+            if key in REGRESSIONS and value and value.get("rating") == "worse":
+                regressions.append(f"{name}: {REGRESSIONS[key].format(abs(value['difference']))}")
     return regressions
 
 
@@ -123,11 +130,6 @@ def exit_code_of_regressions(document: CompareDocument, regressions: list[str]) 
     if regressions:
         return ExitCode.REGRESSED
     return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new_columns) else ExitCode.PASSED
-
-
-def _is_overall_availability(metric: ComparedMetric) -> bool:
-    """Return whether this is the availability of the whole run, and not that of one phase, side or operation."""
-    return metric["metric"] == "availability" and metric["phase"] == ALL and not metric["slice"]
 
 
 def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
@@ -175,14 +177,15 @@ def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThre
         judged = {seed: result.thresholds[position] for seed, result in column.results.items() if result.thresholds}
         measured = {seed: each.value for seed, each in judged.items() if each.value is not None and each.samples}
         at_most = measured | {seed: math.inf for seed in measured if judged[seed].is_lower_bound}
-        values.append(_summarize_values(Values(measured, at_most)))
+        upper_bound = median([each.bounds[1] for each in judged.values() if each.bounds] or [0])
+        values.append(_summarize_values(Values(measured, at_most, upper_bound)))
 
     definition = load(threshold.metric)
     region = threshold.region and REGION_PREFIX + threshold.region
     return {
         "metric": threshold.metric,
         "phase": threshold.phase,
-        "slice": list(filter(None, (threshold.side, region, threshold.f, threshold.type))),
+        "slice": list(filter(None, (threshold.side, region, threshold.f, threshold.type, threshold.fault))),
         "unit": definition.unit,
         "better": definition.better,
         "values": values,
@@ -246,6 +249,7 @@ def _summarize_values(values: Values) -> ColumnValue | None:
         "max": max(numbers),
         "seeds": len(numbers),
         "at_least": not values.is_median_exact,
+        "upper_bound": values.upper_bound,
     }
 
 
@@ -257,9 +261,9 @@ def _difference(reference: Values, other: Values, better: str) -> ColumnDifferen
     higher, lower = (other, reference) if difference > 0 else (reference, other)
 
     rating = ""
-    # A column is lower only if it would be so whatever its lower bounds hide.
+    # A column is lower only if it would be so whatever its bounds hide.
     # The test is two-sided, so each direction gets half of ALPHA.
-    is_lower = median(lower.at_most.values()) < median(higher.measured.values())
+    is_lower = lower.highest_median < median(higher.measured.values())
     if better and is_lower and is_significantly_higher(higher.measured, lower.at_most, ALPHA / 2):
         direction = "higher" if difference > 0 else "lower"
         rating = "better" if direction == better else "worse"

@@ -8,12 +8,12 @@ ones. If that is wrong, the result is not minimal, but it still fails.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.table import Table
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range, duration_text, short_toml_text
-from chaosctl.faults.plan import fault_names
 
 SCRIPT_PATH: KeyPath = ("workload", "script")
 

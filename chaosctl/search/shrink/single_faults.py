@@ -8,10 +8,10 @@ from collections.abc import Collection
 from typing import Any, cast
 
 from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.plan import fault_names
 from chaosctl.support.units import NS_PER_S
 
 

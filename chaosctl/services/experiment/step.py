@@ -17,11 +17,10 @@ An action may be the second fault too:
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
-from chaosctl.faults.plan import fault_names
 
 
 class Step(NamedTuple):

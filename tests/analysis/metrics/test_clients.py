@@ -54,7 +54,7 @@ def test_half_downtime_gives_half_availability(simulate, grace_s):
     ok = [run.metric("operations", type="ok", phase=phase) for phase in ("before", "faults", "after", "all")]
     assert ok[:3] == about([100, 0, 100 + 100 * grace_s], tolerance=4)
     assert sum(ok[:3]) == ok[3]
-    assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
+    assert run.metric("downtime") == about(2, tolerance=0.1)
     assert run.metric("recovery-time") == 0
 
 
@@ -115,7 +115,7 @@ def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     assert run.metric("availability", phase="faults") == 0
     assert run.metric("operations", phase="faults", type="ok") == 0
     assert run.metric("operations", phase="faults", type="after-fault") == about(200, tolerance=4)
-    assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
+    assert run.metric("downtime") == about(2, tolerance=0.1)
     assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
 
 
@@ -142,7 +142,7 @@ def test_a_silent_node_gets_one_increment_at_a_time(simulate):
 def test_closed_loop_weights_a_hang_by_its_duration(simulate):
     run = simulate(experiment_text(CRASH, 'clients = 2, timeout = "100ms"'), overrides=[SLOW_NETWORK])
     assert run.metric("availability") == about(0.5, tolerance=0.03)
-    assert run.metric("longest-unavailability") == about(2, tolerance=0.2)
+    assert run.metric("downtime") == about(2, tolerance=0.2)
 
 
 def test_closed_loop_weights_a_slow_answer_by_its_duration(simulate):
@@ -177,7 +177,7 @@ def test_delayed_answers_count_as_available(simulate):
     run = simulate(experiment_text(delay, "rate = 50", nodes=2))
     assert run.metric("latency-max") > 200
     assert run.metric("availability", phase="faults") == 1
-    assert run.metric("longest-unavailability") == 0
+    assert run.metric("downtime") == 0
 
 
 def test_the_gap_between_two_faults_is_no_fault():
@@ -200,7 +200,7 @@ def test_final_reads_and_late_answers_do_not_raise_availability():
 
 def test_idle_time_after_an_outage_does_not_count():
     run = RunBuilder().call(0, 10).fault(1000, 1300).call(1200, 1000, "info:timeout").call(4000, 10)
-    assert run.value("longest-unavailability") == 1
+    assert run.value("downtime") == 1
 
 
 @pytest.mark.parametrize(
@@ -214,15 +214,15 @@ def test_idle_time_after_an_outage_does_not_count():
 )
 def test_an_outage_that_never_ends_meets_no_maximum(fails, verdict):
     run = call_every_100_ms(RunBuilder().fault(1000, 2000), fails=fails)
-    whole_run = Threshold(metric="longest-unavailability", max=60)
-    in_fault = Threshold(metric="longest-unavailability", phase="faults", max=60)  # This phase is over, so it is exact.
+    whole_run = Threshold(metric="downtime", max=60)
+    in_fault = Threshold(metric="downtime", phase="faults", max=60)  # This phase is over, so it is exact.
     results = judge_thresholds([whole_run, in_fault], run.metrics(), run.recording)
     assert [threshold.result for threshold in results] == [verdict, "pass"]
 
 
 def test_an_operation_that_no_client_asks_for_again_has_no_open_outage():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000)).call(1500, 2000, UNAVAILABLE, f="write")
-    (result,) = judge_thresholds([Threshold(metric="longest-unavailability", max=5)], run.metrics(), run.recording)
+    (result,) = judge_thresholds([Threshold(metric="downtime", max=5)], run.metrics(), run.recording)
     assert result.result == "pass"
 
 
@@ -230,14 +230,14 @@ def test_late_answers_do_not_end_an_outage():
     run = RunBuilder(timeout=0.5).call(0, 10)
     for ms in range(1000, 3000, 100):
         run.call(ms, 600)
-    assert run.value("longest-unavailability") == 2.4  # Until the timeout of the one that was due at 2.9 s.
+    assert run.value("downtime") == 2.4  # Until the timeout of the one that was due at 2.9 s.
 
 
 def test_reads_that_work_do_not_hide_an_outage_of_writes():
     run = call_every_100_ms(RunBuilder(), f="read")
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 4000, f="write")
-    assert run.value("longest-unavailability") == 2.91
-    assert run.value("longest-unavailability", f="read") == 0
+    assert run.value("downtime") == 2.91
+    assert run.value("downtime", f="read") == 0
 
 
 def test_outages_of_two_partitions_are_not_added_up():
@@ -245,14 +245,14 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     call_every_100_ms(run, fails=lambda ms: ms // 1000 in (1, 5))
-    assert run.value("longest-unavailability") == 0.91
+    assert run.value("downtime") == 0.91
 
 
 def test_an_outage_can_outlast_its_partition():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
-    assert run.value("longest-unavailability") == 3.91
-    assert run.value("longest-unavailability", phase="faults") == 1
+    assert run.value("downtime") == 3.91
+    assert run.value("downtime", phase="faults") == 1
 
 
 @pytest.mark.parametrize(("last_failure_ms", "is_lower_bound"), [(3500, False), (END_MS - 100, True)])

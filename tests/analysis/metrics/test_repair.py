@@ -14,7 +14,7 @@ system = {{ pattern = "leader-workers", nodes = 5, options = {{ standby = "cold"
 workload = {{ rate = 50 }}
 faults = [{{ target = "leader", at = "1s", {fault} }}]
 expect.thresholds = [
-    {{ metric = "longest-unavailability", max = "{most}" }},
+    {{ metric = "downtime", max = "{most}" }},
     {{ metric = "takeover-time", max = "{most}" }},
 ]
 """
@@ -43,8 +43,8 @@ def test_only_an_end_in_the_file_lets_a_max_pass(simulate, fault, most, result):
 
 def test_times_that_start_at_the_repair_are_exact(simulate):
     metrics = simulate(NOBODY_SWITCHES.format(fault='kind = "crash"', most="1s")).finished.metrics
-    assert metrics.find("longest-unavailability", phase="faults").is_lower_bound
-    assert not metrics.find("longest-unavailability", phase="after").is_lower_bound
+    assert metrics.find("downtime", phase="faults").is_lower_bound
+    assert not metrics.find("downtime", phase="after").is_lower_bound
     assert not metrics.find("recovery-time").is_lower_bound
 
 
@@ -56,7 +56,7 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
     quick_first(
         2,
         [
-            ("longest-unavailability", 'pattern = "raft", nodes = 3', SPLIT),
+            ("downtime", 'pattern = "raft", nodes = 3', SPLIT),
             ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
             ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
             ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
@@ -100,7 +100,7 @@ def test_short_outage_that_was_cut_off_may_outlast_a_long_one():
     run = RunBuilder().fault(1000, 4000).fault(7500, 8000, is_cut_short=True)
     for at_ms in range(0, 10_000, 100):
         run.call(at_ms, 1, "fail:connection-refused" if 1000 <= at_ms < 4000 or 7500 <= at_ms < 8000 else "ok")
-    outage = run.metric("longest-unavailability")
+    outage = run.metric("downtime")
     assert (outage.value, outage.is_lower_bound) == (2.901, True)
 
 

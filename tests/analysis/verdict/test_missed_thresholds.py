@@ -99,7 +99,7 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
     run = run_with(3, TIMEOUT).call(7000, *QUICK_ERROR).call(7500, *QUICK_ERROR).call(7600, 20)
     expected = '2 failed with "connection-broken": clients of n1 asked n1 from 7.000 s to 7.500 s.'
     assert [evidence.text for evidence in judge(run, "recovery-time", max=0.1).evidence[1:]] == [expected]
-    assert [evidence.text for evidence in judge(run, "longest-unavailability", max=0.1).evidence[1:]] == [expected]
+    assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 
 
 def test_no_operation_is_blamed_if_the_system_did_better_than_demanded():

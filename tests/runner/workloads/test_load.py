@@ -47,7 +47,7 @@ def test_stages_change_the_rate_linearly_and_the_last_rate_stays(simulate, burst
     by_second = Counter(time_ns // NS_PER_S for time_ns in due_times_ns(run))
     assert [by_second[second] for second in range(5)] == pytest.approx([50, 150, 0, 40, 80], abs=3 * burst)
     assert run.verdict == "pass"
-    assert run.metric("longest-unavailability") == 0, "a time without load is no outage"
+    assert run.metric("downtime") == 0, "a time without load is no outage"
 
 
 def test_a_load_that_falls_to_zero_ends(simulate):
@@ -103,7 +103,7 @@ def test_retries_change_neither_availability_nor_the_length_of_an_outage(simulat
 
     assert with_retries.outcomes("read").count("ok") > without.outcomes("read").count("ok")
     assert with_retries.metric("availability") == without.metric("availability") == pytest.approx(0.55, abs=0.02)
-    for metric in ("longest-unavailability", "throughput", "latency-max"):
+    for metric in ("downtime", "throughput", "latency-max"):
         assert with_retries.metric(metric) == without.metric(metric)
 
 

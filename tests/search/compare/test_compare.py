@@ -372,9 +372,7 @@ def test_a_variant_that_a_busy_machine_disturbed_is_named():
 
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
     column = [make_result(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
-    assert "| whole run, longest-unavailability | 4.3 s | 4.3 s |" in render_markdown(
-        as_document(comparison_of(column, column))
-    )
+    assert "| whole run, downtime | 4.3 s | 4.3 s |" in render_markdown(as_document(comparison_of(column, column)))
 
 
 def test_availability_curve_shows_a_rare_outage():

@@ -158,15 +158,18 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     metric: str
     result: Verdict
     phase: str = "all"
-    """This and the next four fields select one value of the metric, as in `RunMetrics.find`."""
+    """This and the next five fields select one value of the metric, as in `RunMetrics.find`."""
     side: str | None = None
     region: str | None = None
+    fault: str | None = None
     f: str | None = None
     type: str | None = None
     min: float | None = None
     max: float | None = None
     value: float | None = None
     is_lower_bound: bool = False
+    bounds: list[float] = []
+    """See `MeasuredValue.bounds`."""
     samples: int = 0
     why: str = ""
     unanswered: str = ""

@@ -48,15 +48,16 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
         f: str = "",
         node: str = "",
         region: str = "",
+        fault: str = "",
         type: str = "",  # noqa: A002 - the key of a threshold in the experiment file.
     ) -> "MeasuredValue | None":
-        """Return a metric's value for one phase, side, operation (`f`), node, region and type, or else None.
+        """Return a metric's value for one phase, side, operation (`f`), node, region, fault and type, or else None.
 
         The defaults select the total of the whole run. The metric `operations` has no total: give an outcome as `type`.
         """
-        wanted = (phase, side, f, node, region, type)
+        wanted = (phase, side, f, node, region, fault, type)
         for value in self.values_of(metric):
-            if (value.phase, value.side, value.f, value.node, value.region, value.type) == wanted:
+            if (value.phase, value.side, value.f, value.node, value.region, value.fault, value.type) == wanted:
                 return value
         return None
 
@@ -65,11 +66,11 @@ class RunMetrics(Mapping[str, "MeasuredMetric"]):
         return self[metric].values if metric in self else []
 
     def as_json(self) -> dict[str, Any]:
-        """Return the content of metrics.json as built-in types. It omits each empty `extra` and `region`."""
+        """Return the content of metrics.json as built-in types. It omits an empty `extra`, `region` or `fault`."""
         document: dict[str, Any] = msgspec.to_builtins(self._by_name)
         for measured in document.values():
             for value in measured["values"]:
-                for key in ("extra", "region"):
+                for key in ("extra", "region", "fault"):
                     if not value[key]:
                         del value[key]
         return document
@@ -102,6 +103,18 @@ class MeasuredValue(msgspec.Struct):
     """Details that differ from metric to metric. Each metric's docstring names its own."""
     region: str = ""
     """The region of the clients; empty for all of them."""
+    fault: str = ""
+    """The name of the one fault that it is about, if any."""
+
+    @property
+    def bounds(self) -> list[float]:
+        """The least and the most that the run shows, or nothing if it is exact. `is_lower_bound` lifts the second."""
+        return list(self.extra.get("bounds", ()))
+
+    @property
+    def upper_bound(self) -> float:
+        """The higher of its `bounds`, or 0 without any."""
+        return max(self.bounds, default=0)
 
     @property
     def type(self) -> str:
@@ -137,13 +150,14 @@ class MetricKey(NamedTuple):
     metric: str
     phase: str
     slices: tuple[str, ...] = ()
-    """Whichever of side, region, operation, type and node apply, in that order."""
+    """Whichever of side, region, operation, type, node and fault apply, in that order."""
 
     @classmethod
     def of(cls, metric: str, value: MeasuredValue) -> Self:
         region = value.region and REGION_PREFIX + value.region
         node = value.node and f"node {value.node}"
-        return cls(metric, value.phase, tuple(filter(None, (value.side, region, value.f, value.type, node))))
+        fault = value.fault and f"fault {value.fault}"
+        return cls(metric, value.phase, tuple(filter(None, (value.side, region, value.f, value.type, node, fault))))
 
     @classmethod
     def parse(cls, text: str) -> Self:

@@ -343,6 +343,8 @@ class ColumnValue(ColumnDifference):
     max: float
     seeds: int
     at_least: bool
+    upper_bound: float
+    """The median of the upper bounds, for a time that has those. Otherwise 0."""
 
 
 class ComparedMetric(TypedDict):
@@ -497,6 +499,10 @@ class BaselineChange(msgspec.Struct, kw_only=True):
     now: float | None = None
     """Median over the same seeds with the current code."""
     unit: str = ""
+    upper_bounds: tuple[float, float] = (0, 0)
+    """Those of `before` and `now`, for a time that has bounds."""
+    is_internal: bool = False
+    """Whether it would be worse, but only counts work inside the system, and the file does not name it."""
     lost_seeds: int = 0
     """How many fewer seeds have a value than before."""
     seed_before: float | None = None

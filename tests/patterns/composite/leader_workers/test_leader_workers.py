@@ -106,7 +106,7 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
     }
     assert [run.verdict for run in runs.values()] == ["pass"] * 3
     assert runs["hot"].metric("tasks-recovered") == 0 < runs["cold"].metric("tasks-recovered")
-    assert runs["hot"].metric("longest-unavailability") < runs["none"].metric("longest-unavailability") / 2
+    assert runs["hot"].metric("downtime") < runs["none"].metric("downtime") / 2
     assert [run.metric("lost-writes") for run in runs.values()] == [0, 0, 0]
 
 

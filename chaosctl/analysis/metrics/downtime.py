@@ -1,0 +1,125 @@
+"""For how long the system was down, and how much of that came after its faults. Both read the gaps of `outages.py`."""
+
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import ClassVar
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, PhaseName, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import overlapping_spans, total_length_ns
+from chaosctl.analysis.metrics.degradation import degraded_periods
+from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.needs import FAULT
+from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.support.units import NS_PER_S
+
+
+class Downtime:
+    """Longest time in which clients asked, and none got an answer, whether they failed or waited.
+
+    If all writes fail or hang from 2 s to 3.5 s, the value is 1.5 s, even if reads kept working.
+
+    - Clients that a partition cuts off from a majority count only for `side = "minority"`.
+    - Steps of a default plan that stop a majority count only for their `fault`, because chaosctl chose their length.
+    - One node or shard that is down while others answer is no outage, and lowers `availability` instead. To measure the
+      clients of one node alone, set `side` to its name.
+    - The truth lies within `extra.bounds`, which a higher rate narrows. A threshold between them is `unknown`.
+    - If no outage was seen, the value is 0. Reports then give the longest time between two answers: "under 0.16 s".
+    - `extra.outages` counts the outages of 50 ms or more, and `extra.total_s` is their sum.
+    - A run with a `script` has no value, because it asks too rarely.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node", "region", "fault")
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the downtime of each slice, and of each fault."""
+        by_slice = demand_of(observed.recording).by_slice
+        faults = dict.fromkeys(fault.row.name for fault in observed.phases.faults)
+        values = []
+        for selection, fault in [*((each, "") for each in by_slice), *((Slice(), name) for name in faults)]:
+            if gaps := outages_of(observed.recording).select(selection, fault):
+                longest = downtime_of(gaps, observed.phases, selection.phase)
+                samples = len(by_slice.get(selection, ()))
+                values.append(
+                    MeasuredValue(longest.value, samples, **selection._asdict(), fault=fault, extra=longest.extra)
+                )
+        return values
+
+
+class RecoveryTime:
+    """Time from the end of a fault until the last outage or partial outage is over, for the worst fault.
+
+    If a partition heals at 4 s and the clients of one node keep failing until 4.5 s, the value is 0.5 s.
+
+    - Faults that overlap count as one.
+    - If failures continue until the next fault or the end of the run, the value is a lower bound.
+    - Operations that a node did not serve before the faults either, such as writes to a replica, are ignored.
+    - Like `downtime`, it has `extra.bounds`, and no value in a run with a `script`.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs = (FAULT,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time; no value without faults."""
+        phases = observed.phases
+        recoveries = recoveries_of(observed.recording)
+        if not recoveries:
+            return []
+        longest = downtime_of(recoveries, phases, AFTER)
+        value = MeasuredValue(longest.value, samples=len(phases.fault_spans), extra={"bounds": longest.bounds})
+        # If no operation tested the system after the last fault, it may never have recovered.
+        if longest.is_lower_bound or demand_of(observed.recording).calls[-1].due_ns < phases.fault_spans[-1][1]:
+            value.mark_as_lower_bound()
+        return [value]
+
+
+def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> MeasuredValue:
+    """Return the longest outage in one or more gaps, in seconds, with its bounds."""
+    longest = max(gaps, key=attrgetter("seconds"))
+    at_least_ns = max(total_length_ns([gap.at_least]) for gap in gaps)
+    at_most_ns = max(total_length_ns([gap.at_most]) for gap in gaps)
+    value = MeasuredValue(longest.seconds, extra={"bounds": [at_least_ns / NS_PER_S, at_most_ns / NS_PER_S]})
+    if outages := notable_outages(gaps):
+        value.extra |= {"outages": len(outages), "total_s": sum(outage.seconds for outage in outages)}
+    # Even a short outage may have gone on to become the longest.
+    if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair([gap.at_most for gap in gaps if gap.missed], phase):
+        value.mark_as_lower_bound()
+    return value
+
+
+def recoveries_of(recording: Recording) -> list[Gap]:
+    """Return what any clients suffered after the end of each fault, as outages that last from that end."""
+    demand, outages = demand_of(recording), outages_of(recording)
+    calm_spans = demand.phases.spans(AFTER)
+
+    def was_served_before(call: Call) -> bool:
+        samples = demand.by_slice.get(Slice(BEFORE, f=call.invoked.f, node=call.home))
+        return not samples or any(sample.call.is_in_time for sample in samples)
+
+    of_homes = [gap for home in sorted(outages.homes) for gap in outages.of_clients(frozenset([home])) if gap.missed]
+    gaps = [gap for gap in outages.of_system + of_homes if not gap.missed or any(map(was_served_before, gap.missed))]
+    for period in degraded_periods(recording):
+        if unserved := list(filter(was_served_before, period.unserved)):
+            span = period.start_ns, period.end_ns
+            last_ns = min(period.end_ns - 1, max(period.start_ns, unserved[-1].due_ns))
+            gaps.append(Gap(span, (period.start_ns, last_ns), *span, unserved))
+
+    recoveries = []
+    for gap in gaps:
+        for since_ns, until_ns in overlapping_spans(calm_spans, gap.at_most):
+            [part] = gap.within([(since_ns, until_ns)])
+            if part.seconds:
+                at_most, at_least = (since_ns, part.at_most[1]), (since_ns, part.at_least[1])
+                is_open = part.is_open or part.at_most[1] == until_ns
+                recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
+            elif part.at_most[0] == since_ns:
+                recoveries.append(part)
+    return recoveries

@@ -1,0 +1,81 @@
+"""The outages of a run in words, for its timeline and for the note beside its downtime.
+
+downtime  0.131 s  1.00 s for clients of n2; 2 outages, 0.240 s in all
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from chaosctl.analysis.history.phases import MINORITY
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import overlapping_spans
+from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
+from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.downtime import downtime_of
+from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.faults.wording import name_nodes
+from chaosctl.reports.formatting import format_measured, format_rounded, span_text
+from chaosctl.support.units import NS_PER_S
+
+
+def downtime_notes(recording: Recording) -> Iterator[str]:
+    """Yield what the downtime of the whole run consists of, and what it leaves out."""
+    outages = outages_of(recording)
+    counted = notable_outages(outages.select(Slice()))
+    if counted and (f := max(counted, key=lambda outage: outage.seconds).f):
+        yield f'for "{f}" operations'
+    if len(counted) > 1:
+        yield f"{len(counted)} outages, {format_rounded(sum(outage.seconds for outage in counted), 's')} in all"
+    if text := outage_text(recording, outages.select(Slice(side=MINORITY))):
+        yield f"{text} on the minority side"
+    ours = [gap for gap in outages.of_system if overlapping_spans(outages.stops_of_majority, gap.at_most)]
+    if text := outage_text(recording, ours):
+        yield f"{text} when chaosctl stopped a majority of the nodes"
+    if worst := max(degraded_periods(recording), key=lambda period: len(period.unserved), default=None):
+        yield f"{share_text(recording, worst)} served for {span_text((worst.end_ns - worst.start_ns) / NS_PER_S)}"
+
+
+def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
+    """Return the length of the longest outage in these gaps, or "" if none is notable."""
+    return format_measured(downtime_of(gaps, demand_of(recording).phases), "s") if notable_outages(gaps) else ""
+
+
+def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
+    """Return the outages that a timeline shows, each with the homes of its clients, or with none for all clients.
+
+    The clients of one node get a line only if no other line tells of most of their failures.
+    """
+    outages, phases = outages_of(recording), demand_of(recording).phases
+    listed: list[tuple[Gap, Collection[str]]] = []
+    for outage in notable_outages(outages.of_system):
+        side = phases.side_of(outage.missed[0].home, outage.start_ns)
+        listed.append((outage, side.homes if side and side.is_majority and phases.are_nodes_peers else ()))
+
+    told = {call.invoked.index for gap in outages.of_system if gap.seconds for call in gap.missed}
+    told |= {call.invoked.index for period in degraded_periods(recording) for call in period.unserved}
+    groups = [(side.homes, outages.of_side(side)) for side in phases.sides]
+    groups += [(homes, outages.of_clients(homes)) for homes in (frozenset([home]) for home in sorted(outages.homes))]
+    for homes, gaps in groups:
+        for outage in notable_outages(gaps):
+            missed = {call.invoked.index for call in outage.missed}
+            if 2 * len(missed - told) > len(missed):
+                listed.append((outage, homes))
+                told |= missed
+    return listed
+
+
+def clients_text(recording: Recording, f: str, homes: Collection[str]) -> str:
+    """Return "clients", "clients of n2" or '"write" operations at n2'."""
+    return f'"{f}" operations{_place(recording, "at", homes)}' if f else f"clients{_place(recording, 'of', homes)}"
+
+
+def share_text(recording: Recording, period: DegradedPeriod) -> str:
+    """Return "40 % of operations", with their kind and their side if the period has those."""
+    kind = f'"{period.f}" ' if period.f else ""
+    percent = 100 * (period.due_count - len(period.unserved)) // period.due_count
+    return f"{percent} % of {kind}operations{_place(recording, 'at', period.side.homes if period.side else ())}"
+
+
+def _place(recording: Recording, preposition: str, homes: Collection[str]) -> str:
+    with_clients = outages_of(recording).homes.intersection(homes)
+    names = [home for home in (*recording.info.nodes, *recording.info.regions) if home in with_clients]
+    return f" {preposition} {name_nodes(names)}" if names else ""
