@@ -322,8 +322,7 @@ def _next_command(run: StoredRun, report_options: Sequence[str]) -> str:
     If a busy machine left the verdict unknown, the report has nothing more to show. A slower run needs less of the
     machine, and may reach a verdict.
     """
-    if run.verdict is not None and run.verdict.verdict == "unknown" and run.recording.complete:
-        factor = slowdown_advised(run.recording)
-        if factor:
-            return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
+    is_undecided = run.verdict is not None and run.verdict.verdict == "unknown" and run.verdict.disturbance
+    if is_undecided and run.recording.complete and (factor := slowdown_advised(run.recording)):
+        return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
     return " ".join(["chaosctl report", *report_options, run_argument(run)])

@@ -1,6 +1,6 @@
 """Runs a plan on real processes slowly enough for this machine. `chaosctl run` does this by default.
 
-A busy machine can keep a node from the CPU for longer than a heartbeat, which looks like a failure of that node. With a
+A busy machine can keep a node from the CPU for longer than a timeout, which looks like a failure of that node. With a
 slowdown of 4, all timers of the runner and the nodes take four times as long, so such a stall no longer matters.
 `runtimes/cpu_probe.py` measures the machine.
 """
@@ -18,24 +18,30 @@ from chaosctl.support.errors import ExitCode, NeedsSetting, RunError, require_re
 
 
 def run_slow_enough(
-    plan: Plan, results_folder: Path, watch: Watcher | None = None, notify: Callable[[str], object] = lambda _line: None
+    plan: Plan,
+    results_folder: Path,
+    watch: Watcher | None = None,
+    notify: Callable[[str], object] = lambda _line: None,
+    *,
+    needs_metrics: bool = False,
 ) -> RunResult:
     """Run a plan on real processes, in slow motion if this machine's delays would change the outcome.
 
-    If the machine disturbs the run all the same, repeat it more slowly. `notify` receives notices for the user.
+    If the machine may have changed the verdict all the same, repeat the run more slowly. With `needs_metrics`, repeat
+    it also if only its times and rates are disturbed. `notify` receives notices for the user.
     """
     require_real_processes()
     if not plan.subject.can_run_slower:
         return _run_with_needed_setting(plan, results_folder, watch, notify)
 
-    node_count = len(plan.subject.nodes)
-    slowdown = choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, node_count)
-    if slowdown > 1:
+    if (slowdown := slowdown_to_start(plan)) > 1:
+        node_count = len(plan.subject.nodes)
         why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
         notify(f"{why}: running {slowdown:g} times slower.")
     run = run_on_processes(plan, results_folder, watch, slowdown)
-    while slowdown := slowdown_to_repeat(run, slowdown):
-        notify(f"This machine became busy during the run: repeating it {slowdown:g} times slower.")
+    while slowdown := slowdown_to_repeat(run, slowdown, needs_metrics=needs_metrics):
+        _, resource = slowdown_needed(run.recording)
+        notify(f"The {resource} became busy during the run: repeating it {slowdown:g} times slower.")
         repetition = run_on_processes(plan.again(), results_folder, watch, slowdown)
 
         # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the
@@ -48,15 +54,24 @@ def run_slow_enough(
     return run
 
 
-def slowdown_to_repeat(run: RunResult, slowdown: float) -> float:
+def slowdown_to_start(plan: Plan) -> float:
+    """Probe the machine, and return the slowdown that a plan needs on it."""
+    shortest_timer_s, stall, latency_s, _ = plan.tolerance
+    return choose_slowdown(stall.seconds, shortest_timer_s, latency_s, len(plan.subject.nodes))
+
+
+def slowdown_to_repeat(run: RunResult, slowdown: float, *, needs_metrics: bool) -> float:
     """Return the slowdown at which to repeat a run that had `slowdown`, or 0 if the run stands.
 
-    It stands if the machine did not disturb it, or if it was as slow as chaosctl ever chooses. A failure stands too,
-    because it may not show again. Each repetition is at least twice as slow, so that there are five at most.
+    The verdict already allows for delays, and is unknown where they may have decided it. So a pass stands, unless the
+    caller needs undisturbed metrics, or delays may have hidden an expected bug. A proven failure always stands, because
+    it may not show again. Each repetition is at least twice as slow, so that there are five at most.
     """
-    is_proven_failure = run.verdict.verdict == "fail" and run.exit_code != ExitCode.UNKNOWN
-    needed = slowdown_needed(run.recording)
-    if not needed or slowdown >= MAX_AUTO_SLOWDOWN or is_proven_failure or run.interrupted:
+    has_passed = run.verdict.verdict == "pass"
+    lacks_answer = needs_metrics if has_passed else run.verdict.verdict != "fail" or run.exit_code == ExitCode.UNKNOWN
+    is_in_doubt = (lacks_answer and run.verdict.disturbance) or (has_passed and not run.verdict.as_expected)
+    needed, _ = slowdown_needed(run.recording)
+    if not (needed and is_in_doubt) or slowdown >= MAX_AUTO_SLOWDOWN or run.interrupted:
         return 0
     return min(MAX_AUTO_SLOWDOWN, max(needed, 2 * slowdown))
 

@@ -143,7 +143,7 @@ class ProcessRunner:
         for job in jobs:
             started = time.perf_counter()
             try:
-                run = run_slow_enough(plan_of(job), self.results_folder)
+                run = run_slow_enough(plan_of(job), self.results_folder, needs_metrics=True)
             except RunError as error:
                 yield job, SeedResult.of_error(job.seed, error)
                 continue

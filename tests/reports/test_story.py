@@ -162,7 +162,7 @@ def test_slowdown_is_shown(store):
 def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     busy = {"process": "n2", "delay_ns": 90 * MS, "timeout_ns": 20 * MS, "slowdown_needed": 7}
     builder = RunBuilder().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
-    run = store(builder, UNKNOWN)
+    run = store(builder, UNKNOWN | {"disturbance": "The machine was busy."})
     assert story_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
 
 

@@ -2,6 +2,7 @@
 
 import json
 import time
+from itertools import accumulate
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -14,7 +15,7 @@ from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe
-from chaosctl.runner.runtimes.delays import MachineDelay
+from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
@@ -41,7 +42,10 @@ SCRIPT = "workload.script=[{ at = '1ms', node = 'n1', f = 'who-leads' }]"
 
 
 HEARTBEAT_S = 0.02
-"""The default heartbeat of raft-election, and so the shortest timeout of EXPERIMENT."""
+"""The default heartbeat of raft-election, and so the shortest timer of EXPERIMENT."""
+
+HARMLESS_S = 0.08
+"""Its election timeout of 100 ms, less the heartbeat."""
 
 LATENCY_S = 0.001
 """The default latency of a link."""
@@ -54,12 +58,17 @@ def stall_needing(slowdown, limit_s):
     return (slowdown - 0.5) * limit_s / cpu_probe.SAFETY_FACTOR
 
 
-def fake_run(verdict="pass", needs=0, *, is_suspected=False, interrupted=False):
+def fake_run(verdict="pass", needs=0, *, is_suspected=False, interrupted=False, expected="pass", is_short=False):
     """Return the result of a run. If the machine has disturbed it, it `needs` a slowdown."""
     late = f"!runner messages_late mean_ns=9e6 slowdown_needed={needs}" if needs else ""
     return SimpleNamespace(
         recording=RecordingBuilder(late).recording(),
-        verdict=SimpleNamespace(verdict=verdict, has_suspected_check=is_suspected),
+        verdict=SimpleNamespace(
+            verdict=verdict,
+            has_suspected_check=is_suspected,
+            as_expected=verdict == expected,
+            disturbance="" if is_short else late,
+        ),
         exit_code=ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.PASSED,
         interrupted=interrupted,
     )
@@ -87,14 +96,14 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
 @pytest.mark.parametrize(
     ("longest_s", "mean_s", "overrides", "slowdown"),
     [
-        pytest.param(stall_needing(1, HEARTBEAT_S), 0, [], 1, id="idle"),
-        pytest.param(stall_needing(15, HEARTBEAT_S), 0, [], 15, id="longest-stall"),
+        pytest.param(stall_needing(1, HARMLESS_S), 0, [], 1, id="idle"),
+        pytest.param(stall_needing(15, HARMLESS_S), 0, [], 15, id="longest-stall"),
         pytest.param(0.19, 0, ["system.options.heartbeat=50ms"], 6, id="longer-heartbeat"),  # 1.5 * 190 / 50 = 5.7
         pytest.param(stall_needing(14, MAX_SCRIPT_STALL_S), 0, [SCRIPT], 14, id="scripted-workload"),
         pytest.param(0, stall_needing(3, LATENCY_S), [], 3, id="mean-stall"),
         pytest.param(0, stall_needing(3, LATENCY_S), [TRIPLE_LATENCY], 1, id="slower-links"),
-        pytest.param(stall_needing(8, HEARTBEAT_S), stall_needing(100, LATENCY_S), [], 8, id="latency-out-of-reach"),
-        pytest.param(stall_needing(100, HEARTBEAT_S), 0, [], 20, id="capped"),
+        pytest.param(stall_needing(8, HARMLESS_S), stall_needing(100, LATENCY_S), [], 8, id="latency-out-of-reach"),
+        pytest.param(stall_needing(100, HARMLESS_S), 0, [], 20, id="capped"),
     ],
 )
 def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, mean_s, overrides, slowdown):
@@ -124,16 +133,18 @@ def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdo
     """100 nodes need 100 * 100 * 200 us, or 1 s on two CPUs, within five heartbeats. The margin makes that 15."""
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS._replace(cpu_share=cpu_share))
     monkeypatch.setattr(cpu_probe, "core_count", lambda: 2)
-    assert cpu_probe.choose_slowdown(timeout_s=HEARTBEAT_S, latency_s=LATENCY_S, node_count=nodes) == slowdown
+    assert cpu_probe.choose_slowdown(HARMLESS_S, HEARTBEAT_S, latency_s=LATENCY_S, node_count=nodes) == slowdown
 
 
 @pytest.mark.parametrize(
     ("runs", "slowdowns", "kept"),
     [
         pytest.param([fake_run()], [1], 0, id="undisturbed"),
-        pytest.param([fake_run(needs=3), fake_run()], [1, 3], 1, id="a pass"),
-        pytest.param([fake_run("unknown", 3), fake_run(needs=4), fake_run()], [1, 3, 6], 2, id="until undisturbed"),
-        pytest.param([fake_run(needs=50), fake_run(needs=50)], [1, 20], 1, id="no slower than the limit"),
+        pytest.param([fake_run(needs=3)], [1], 0, id="a pass stands"),
+        pytest.param([fake_run(needs=3, expected="fail", is_short=True), fake_run()], [1, 3], 1, id="a hidden bug"),
+        pytest.param([fake_run("unknown", 3, is_short=True)], [1], 0, id="unknown for another reason"),
+        pytest.param([fake_run("unknown", 3), fake_run("unknown", 4), fake_run()], [1, 3, 6], 2, id="until decided"),
+        pytest.param([fake_run("unknown", 50), fake_run("unknown", 50)], [1, 20], 1, id="no slower than the limit"),
         pytest.param([fake_run("fail", 3)], [1], 0, id="a failure stands"),
         pytest.param([fake_run("unknown", 3, interrupted=True)], [1], 0, id="ctrl-c"),
         pytest.param([fake_run("unknown", 3, is_suspected=True), fake_run()], [1, 3], 0, id="a suspicion stays"),
@@ -163,16 +174,56 @@ def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
 
     assert finished.verdict.verdict != "fail"
     assert finished.verdict.disturbance
-    assert slow_motion.slowdown_to_repeat(finished, 1) >= 10
+    assert slow_motion.slowdown_to_repeat(finished, 1, needs_metrics=True) >= 3
 
 
-def test_a_single_long_sync_is_a_stall_of_its_node():
-    runtime = Mock(slowdown=1, now_ns=lambda: 900 * NS_PER_MS, take_delay=lambda: MachineDelay("runner", NS_PER_MS))
-    journal = Mock(zero_ns=0, runtime=runtime)
+@pytest.mark.parametrize(("is_short", "slowdown"), [(False, 3), (True, 0)])
+def test_a_pass_is_repeated_for_its_metrics_only_if_they_are_disturbed(is_short, slowdown):
+    assert slow_motion.slowdown_to_repeat(fake_run(needs=3, is_short=is_short), 1, needs_metrics=True) == slowdown
+
+
+@pytest.mark.parametrize(
+    ("pattern", "options", "seconds", "option"),
+    [
+        ("raft-election", "heartbeat='90ms'", 0.01, "election_timeout_min"),
+        ("multi-paxos", "lease='30ms'", 0.08, "election_timeout_min"),
+        ("quorum-register", "retry='50ms'", 0.1, "retry"),
+        ("ring", "heartbeat='30ms'", 0.03, "hop_timeout"),  # Too short to wait for a heartbeat.
+        ("failure-detector", "detector='fixed'", 0.23, "suspect"),  # `shift` has no effect.
+        ("failure-detector", "detector='nfd-s'", 0.08, "shift"),
+    ],
+)
+def test_only_true_timeouts_limit_a_stall(pattern, options, seconds, option):
+    plan = plan_of(f"name='t'\nduration='1s'\nsystem={{pattern='{pattern}', nodes=3, options={{{options}}}}}")
+    assert plan.tolerance.max_harmless_stall == (pytest.approx(seconds), f"system.options.{option}")
+
+
+@pytest.mark.parametrize(("gaps_s", "is_busy"), [([0.03], False), ([0.03] * 3, True)])
+def test_one_short_gap_in_the_probe_is_no_busy_machine(monkeypatch, gaps_s, is_busy):
+    readings = accumulate([0, *gaps_s, *[0.0001] * 2000])
+    monkeypatch.setattr(cpu_probe, "time", SimpleNamespace(monotonic=lambda: next(readings), process_time=lambda: 0))
+    assert (slow_motion.slowdown_to_start(plan_of(EXPERIMENT)) > 1) == is_busy
+
+
+@pytest.mark.parametrize(
+    ("cpu_ms", "sync_ms", "blamed", "delays_ms", "slowdown"),
+    [
+        pytest.param(1, 300, ("n2", "disk"), [300], 6, id="a long sync"),
+        pytest.param(290, 300, ("n2", "machine"), [290, 300], 6, id="a sync without a CPU"),
+        pytest.param(30, 0, ("runner", "machine"), [30], 3, id="a short stall"),
+    ],
+)
+def test_stalls_are_recorded_with_their_cause(cpu_ms, sync_ms, blamed, delays_ms, slowdown):
+    def stall(length_ms):
+        return Stall((900 - length_ms) * NS_PER_MS, length_ms * NS_PER_MS)
+
+    delay = MachineDelay("runner", cpu_ms * NS_PER_MS, stalls=(stall(cpu_ms),))
+    journal = Mock(zero_ns=0, runtime=Mock(slowdown=1, now_ns=lambda: 900 * NS_PER_MS, take_delay=lambda: delay))
     lateness = Lateness(plan_of(EXPERIMENT).tolerance, journal)
 
-    lateness.saw_sync("n2", late_ns=300 * NS_PER_MS)
+    lateness.saw_sync("n2", late_ns=sync_ms * NS_PER_MS)
     lateness.record_delays(message_count=10_000)
 
-    [stall] = [call.kwargs for call in journal.event.call_args_list]
-    assert (stall["process"], stall["delays"]) == ("n2", ((600 * NS_PER_MS, 300 * NS_PER_MS),))
+    [event] = [call.kwargs for call in journal.event.call_args_list]
+    assert (event["process"], event["resource"]) == blamed
+    assert (event["delays"], event["slowdown_needed"]) == (tuple(map(stall, delays_ms)), slowdown)

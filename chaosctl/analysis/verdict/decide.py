@@ -77,7 +77,7 @@ def judge(
         exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
 
     # A delay that is too brief to disturb the run may still have left one result unknown.
-    explanations = [doubt.disturbance for doubt in doubts] + [check.disturbance for check in checks.values()]
+    explanations = [each.disturbance for results in (doubts, checks.values(), thresholds) for each in results]
     disturbance = describe_disturbance(recording) or next(filter(None, explanations), "")
     return VerdictDocument(
         verdict=verdict,
@@ -204,7 +204,7 @@ def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
     """A planted bug may show only if events happen in an exact order, and a busy machine can change that order."""
     busy = describe_busy_machine(recording)
-    if result.result is Verdict.PASS and busy and describe_disturbance(recording):
+    if result.result is Verdict.PASS and busy and describe_disturbance(recording, with_short_delays=True):
         return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 

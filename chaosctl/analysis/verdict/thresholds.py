@@ -43,7 +43,7 @@ def judge_thresholds(
 ) -> list[ThresholdResult]:
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge_threshold(threshold, metrics, recording) for threshold in thresholds]
-    disturbance = describe_disturbance(recording)
+    disturbance = describe_disturbance(recording) or describe_disturbance(recording, with_short_delays=True)
     for threshold, judged in zip(thresholds, results, strict=True):
         if judged.result == Verdict.FAIL:
             [measured] = _select(threshold, metrics)

@@ -2,7 +2,7 @@
 
 A busy machine can disturb a run in three ways, and each has its event:
 
-    MachineBusy    a process *stalled*: it waited for a CPU or the disk for so long that a timeout could expire
+    MachineBusy    a process *stalled*: it waited for a CPU or the disk for longer than a timer of the run
     MessagesLate   messages took much longer on average than the latency in the experiment file
     RateNotKept    chaosctl itself sent too many operations late
 
@@ -17,7 +17,7 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.cpu_probe import slowdown_for
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.workloads.operation_log import Tally
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_LATENESS_RATIO = 1.5
 """Delay that the machine may add to a message, as a multiple of the link latency, before metrics change.
@@ -43,10 +43,10 @@ class TimeLimit(NamedTuple):
 class Tolerance(NamedTuple):
     """How fast the machine must be for a run."""
 
-    shortest_timeout: TimeLimit
-    """The shortest timeout of any client or node."""
+    shortest_timer_s: float
+    """The shortest time of any kind, such as a heartbeat's interval. Checks and thresholds allow for longer stalls."""
     max_harmless_stall: TimeLimit
-    """How long a process may lack a CPU before that can change the outcome."""
+    """How long a process may stall before a timeout can expire, or the steps of a script can change their order."""
     latency_s: float
     """The mean latency of the fastest link; at least 1 ms, which timers on real processes need."""
     can_run_slower: bool
@@ -79,13 +79,13 @@ class Lateness:
         delay = self._runtime.take_delay()
         if not (delay.longest_ns or delay.mean_ns):
             return  # Always the case in a simulation.
-        for node, stall in self._sync_stalls:
-            if stall.length_ns > delay.longest_ns:
-                delay = delay._replace(process=node, longest_ns=stall.length_ns)
-        self._record_stalls(delay._replace(stalls=delay.stalls + tuple(stall for _, stall in self._sync_stalls)))
+        self._record_stalls(delay)
         # A slow sync delays the answer that waits for it, so its delay is added to that of the messages.
-        sync_delay_per_message_ns = self._sync_delay_ns / max(1, message_count)
-        self._record_late_messages(delay.mean_ns + sync_delay_per_message_ns)
+        mean_ns = round(delay.mean_ns + self._sync_delay_ns / max(1, message_count))
+        limit_s = MAX_LATENESS_RATIO * self._tolerance.latency_s
+        if mean_ns > limit_s * NS_PER_S:
+            resource, slowdown = _busy_resource(mean_ns, delay.mean_ns), self._slowdown_needed(mean_ns, limit_s)
+            self._journal.event(MessagesLate, mean_ns=mean_ns, resource=resource, slowdown_needed=slowdown)
 
     def record_lag(self, tally: Tally) -> None:
         """Record an event if chaosctl itself sent too many operations late."""
@@ -93,40 +93,35 @@ class Lateness:
             self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
 
     def _record_stalls(self, delay: MachineDelay) -> None:
-        """Record the stalls that were long enough to change the run.
-
-        A stall beyond `shortest_timeout` can make a timeout expire. `max_harmless_stall` may be lower still, because a
-        script relies on the order of messages. The event names the larger limit that was exceeded.
-        """
-        limit = self._tolerance.shortest_timeout
-        if delay.longest_ns <= limit.seconds * NS_PER_S:
-            limit = self._tolerance.max_harmless_stall
-        limit_ns = limit.seconds * NS_PER_S
-        if delay.longest_ns <= limit_ns:
+        """Record the stalls that may have moved a measured time, even if they let no timeout expire."""
+        syncs = [(stall.length_ns, node) for node, stall in self._sync_stalls]
+        longest_ns, process = max([(delay.longest_ns, delay.process), *syncs])
+        limit = self._tolerance.max_harmless_stall
+        floor_s = min(limit.seconds, self._tolerance.shortest_timer_s)
+        if longest_ns <= to_ns(floor_s):
             return
 
-        zero_ns = self._journal.zero_ns
-        stalls = [(start_ns - zero_ns, length_ns) for start_ns, length_ns in delay.stalls if length_ns > limit_ns]
+        stalls = [*delay.stalls, *(stall for _, stall in self._sync_stalls)]
+        exceeded_s = limit.seconds if longest_ns > to_ns(limit.seconds) else floor_s
         self._journal.event(
             MachineBusy,
-            process=delay.process,
-            delay_ns=delay.longest_ns,
-            timeout_ns=round(limit_ns),
+            process=process,
+            delay_ns=longest_ns,
+            timeout_ns=to_ns(limit.seconds),
             timeout_key=limit.key,
-            delays=tuple(stalls),
-            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._tolerance.max_harmless_stall.seconds),
+            shortest_timer_ns=to_ns(self._tolerance.shortest_timer_s),
+            resource=_busy_resource(longest_ns, delay.longest_ns),
+            delays=tuple((at - self._journal.zero_ns, length) for at, length in stalls if length > to_ns(floor_s)),
+            slowdown_needed=self._slowdown_needed(longest_ns, exceeded_s),
         )
-
-    def _record_late_messages(self, mean_delay_ns: float) -> None:
-        limit_s = MAX_LATENESS_RATIO * self._tolerance.latency_s
-        if mean_delay_ns > limit_s * NS_PER_S:
-            slowdown = self._slowdown_needed(mean_delay_ns, limit_s)
-            self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=slowdown)
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""
-        if not self._tolerance.can_run_slower:
-            return 0
         real_delay_s = delay_ns / NS_PER_S * self._runtime.slowdown  # This run may already be in slow motion.
         slowdown = slowdown_for(real_delay_s, limit_s)
-        return slowdown if slowdown > self._runtime.slowdown else 0
+        return slowdown if self._tolerance.can_run_slower and slowdown > self._runtime.slowdown else 0
+
+
+def _busy_resource(delay_ns: int, cpu_wait_ns: int) -> str:
+    """Return what caused most of a delay. A sync also takes long if its node has no CPU meanwhile."""
+    return "disk" if delay_ns > 2 * cpu_wait_ns else "machine"

@@ -23,8 +23,8 @@ MANY_NODES = 20
 ROUND_TRIP_CPU_S = 200e-6
 """CPU time of the runner and two nodes for a request and its reply (measured: 70 to 140 us per message)."""
 
-TIMEOUTS_PER_ELECTION = 5
-"""In a contested election, every node may contact every other within this many of the shortest timeouts."""
+TIMERS_PER_ELECTION = 5
+"""In a contested election, every node may contact every other within this many of the shortest timer."""
 
 MAX_ELECTION_SLOWDOWN = 100
 """Largest slowdown that chaosctl chooses at all. A hundred nodes on a busy machine need it to elect a leader."""
@@ -44,35 +44,28 @@ class StallSummary(NamedTuple):
     """Share of one CPU that the probe got."""
 
 
-def choose_slowdown(timeout_s: float, latency_s: float, node_count: int) -> float:
-    """Return the slowdown at which this machine does not disturb a run whose shortest timeout is `timeout_s`.
+def choose_slowdown(timeout_s: float, shortest_timer_s: float, latency_s: float, node_count: int) -> float:
+    """Return the slowdown at which this machine does not disturb a run whose timeouts allow stalls of `timeout_s`.
 
     The result is the larger of two needs: stalls must look short, and a large cluster needs time for an election.
-    """
-    stalls = measure_stalls()
-    for_stalls = _slowdown_for_stalls(stalls, timeout_s, latency_s)
-    if node_count <= MANY_NODES:
-        return for_stalls
-    return max(for_stalls, _slowdown_for_election(stalls.cpu_share, timeout_s, node_count))
 
-
-def _slowdown_for_stalls(stalls: StallSummary, timeout_s: float, latency_s: float) -> float:
-    """Return the slowdown at which the longest stall fits into the shortest timeout, and the mean into the latency.
-
+    The longest stall must fit into `timeout_s`, and the mean one into the latency.
     A stall of 100 ms and a timeout of 50 ms need a slowdown of 3, with the safety factor. The latency is the weaker
     demand: if not even `MAX_AUTO_SLOWDOWN` would meet it, we ignore it instead of running that slowly in vain.
     """
+    stalls = measure_stalls()
     for_timeouts = slowdown_for(stalls.longest_s, timeout_s)
     for_latency = slowdown_for(stalls.mean_s, latency_s)
     needed = for_timeouts if for_latency > MAX_AUTO_SLOWDOWN else max(for_timeouts, for_latency)
-    return min(MAX_AUTO_SLOWDOWN, needed)
+    for_election = _slowdown_for_election(stalls.cpu_share, shortest_timer_s, node_count)
+    return max(min(MAX_AUTO_SLOWDOWN, needed), for_election if node_count > MANY_NODES else 1)
 
 
-def _slowdown_for_election(cpu_share: float, timeout_s: float, node_count: int) -> float:
+def _slowdown_for_election(cpu_share: float, shortest_timer_s: float, node_count: int) -> float:
     """Return the slowdown at which the CPUs can carry an election in which every node contacts every other."""
     available_cpus = core_count() * cpu_share
     election_s = node_count**2 * ROUND_TRIP_CPU_S / available_cpus
-    needed = slowdown_for(election_s, TIMEOUTS_PER_ELECTION * timeout_s)
+    needed = slowdown_for(election_s, TIMERS_PER_ELECTION * shortest_timer_s)
     return min(MAX_ELECTION_SLOWDOWN, needed)
 
 
@@ -109,7 +102,8 @@ def measure_stalls() -> StallSummary:
 
     elapsed_s = last_reading_s - start_s
     # Work arrives during a gap of length t with probability t / elapsed, and then waits t / 2 on average.
-    mean_s = sum_of_squares / 2 / elapsed_s
+    # The longest gap is left out: even an idle machine may have one, and it would dominate so short a probe.
+    mean_s = (sum_of_squares - longest_s**2) / 2 / elapsed_s
     cpu_share = (time.process_time() - cpu_before_s) / elapsed_s
     return StallSummary(longest_s, mean_s, max(cpu_share, MIN_CPU_SHARE))
 

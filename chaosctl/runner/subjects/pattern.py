@@ -137,8 +137,7 @@ class PatternSubject(Subject):
     def node_timeouts(self) -> list[TimeLimit]:
         if self.backend_kinds:
             return super().node_timeouts()
-        lengths = self.timeouts.seconds_by_option
-        return [TimeLimit(length, f"system.options.{name}") for name, length in lengths.items() if length > 0]
+        return [TimeLimit(seconds, key) for seconds, key in self.timeouts.harmless_stalls()]
 
     def why_not_simulated(self, file: Path) -> str:
         expect = self.experiment.expect

@@ -31,9 +31,8 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.search_runs import simulate_to_verdict
-from chaosctl.runner.slow_motion import slowdown_to_repeat
+from chaosctl.runner.slow_motion import slowdown_to_repeat, slowdown_to_start
 from chaosctl.search.compare.columns import variants_text
 from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
@@ -225,7 +224,7 @@ def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
     plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
     can_run_slower = all(plan.subject.can_run_slower for plan in plans)
     if can_run_slower:
-        comparison.slowdown = max(map(_slowdown_for_plan, plans))
+        comparison.slowdown = max(map(slowdown_to_start, plans))
     return partial(_run_jobs, comparison, folder, may_start_over=can_run_slower)
 
 
@@ -261,14 +260,9 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
         if run.verdict.verdict == "fail" or run.verdict.has_suspected_check:
             may_start_over = False
 
-        if may_start_over and (slowdown := slowdown_to_repeat(run, comparison.slowdown)):
+        if may_start_over and (slowdown := slowdown_to_repeat(run, comparison.slowdown, needs_metrics=True)):
             comparison.start_over(slowdown)
             pending_jobs = deque(all_jobs)
             may_start_over = False
         else:
             yield job, ColumnResult.of_run(job.seed, run)
-
-
-def _slowdown_for_plan(plan: Plan) -> float:
-    """Return the slowdown that a plan would get if it ran alone."""
-    return choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, len(plan.subject.nodes))

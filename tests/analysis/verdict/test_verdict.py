@@ -190,6 +190,10 @@ def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
 # A busy machine.
 
 
+def _delays_throughout(length_ms):
+    return msgspec.json.encode([(at_ms * MS, length_ms * MS) for at_ms in range(0, END_MS, 3 * length_ms)]).decode()
+
+
 DELAYS_NS = [(at_ms * MS, 230 * MS) for at_ms in range(0, END_MS, 700)]
 """The time and length of each delay on a machine that is busy throughout the run."""
 
@@ -200,7 +204,8 @@ BUSY = (
 # Both participants have prepared, and only n2 has committed.
 HALF_COMMITTED = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
 WHY_BUSY = (
-    "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with `chaosctl run --slowdown 18`."
+    "The machine was busy: n2 waited 230 ms, but workload.timeout allows only 20 ms. "
+    "Repeat with `chaosctl run --slowdown 18`."
 )
 
 
@@ -239,12 +244,12 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
 def test_script_delays_explain_only_a_missing_failure(events, violates, verdict, exit_code):
     run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True).events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
-        " slowdown_needed=3"
+        f" slowdown_needed=3 shortest_timer_ns=20e6 delays={_delays_throughout(length_ms=9)}"
     )
     expect = ExpectTable(verdict="fail", violates=violates)
     result = _judge(run, expect, checks=[])
     assert (result.verdict, result.exit_code) == (verdict, exit_code)
-    assert ("n2 waited 9 ms, and 5 ms can change the result" in result.why) == (exit_code == 4)
+    assert ("n2 waited 9 ms, but workload.script allows only 5 ms" in result.why) == (exit_code == 4)
 
 
 LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
@@ -315,6 +320,27 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
     recording = run.recording()
     verdict = judge(recording, ExpectTable(thresholds=[threshold]), [], measure_all(recording))
     assert verdict.thresholds[0].result == result
+
+
+@pytest.mark.parametrize(
+    ("events", "expect", "verdict"),
+    [
+        (ONE_LEADER, ExpectTable(thresholds=[Threshold(metric="lost-writes", max=1)]), "pass"),
+        (TWO_LEADERS, ExpectTable(), "fail"),
+        (ONE_LEADER, ExpectTable(thresholds=[Threshold(metric="availability", min=0.51)]), "unknown"),
+        (NO_LEADER, ExpectTable(checks=["leader-in-the-end"]), "unknown"),
+        (ONE_LEADER, ExpectTable(verdict="fail", violates=[SAFETY]), "unknown"),
+    ],
+)
+def test_short_stalls_cause_no_failure_and_are_named_only_if_they_matter(events, expect, verdict):
+    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True).events(
+        "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=80e6 timeout_key=wait shortest_timer_ns=20e6"
+        f" resource=disk delays={_delays_throughout(length_ms=60)}"
+    )
+    result = _judge(run, expect, checks=[SAFETY], metrics={"availability": _metric(0.5), "lost-writes": _metric(0)})
+    assert result.verdict == verdict
+    named = "The disk was busy: n2 waited 60 ms, which can change the result" if verdict == "unknown" else ""
+    assert result.disturbance.partition(".")[0] == named
 
 
 def test_no_absurd_slowdown_is_advised():

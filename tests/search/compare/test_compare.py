@@ -349,12 +349,13 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
         slowdowns_used.append(slowdown)
         if verdict_name == "busy":
             late = RecordingBuilder(f"!runner messages_late mean_ns=9e6 slowdown_needed={slowdown + 1}")
-            return msgspec.structs.replace(finished, recording=late.recording())
+            verdict = msgspec.structs.replace(finished.verdict, disturbance="The machine was busy.")
+            return msgspec.structs.replace(finished, recording=late.recording(), verdict=verdict)
         verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name)
         return msgspec.structs.replace(finished, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
-    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(slowdowns_alone))
+    monkeypatch.setattr("chaosctl.search.compare.slowdown_to_start", lambda *_: next(slowdowns_alone))
     comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(1), "processes")
 
     fill_columns(comparison, prepare_process_runs(comparison, tmp_path), lambda _: None)

@@ -383,13 +383,18 @@ class ServerExited(ServerEvent):
 
 
 class MachineBusy(RunnerEvent):
-    """A process waited for a processor or the disk for longer than a timeout of the experiment."""
+    """A process waited for a processor or the disk for longer than a timer of the experiment."""
 
     process: str
     delay_ns: float
     timeout_ns: float
+    """The longest delay that the experiment's timeouts, or the order of its script, allow."""
     timeout_key: str | None = None
-    """The key that sets this timeout, if it is known."""
+    """The key that sets this limit, if it is known."""
+    shortest_timer_ns: float = 0
+    """A shorter delay can only reorder the steps of a script, so it never explains why something is overdue."""
+    resource: str = "machine"
+    """What was busy: "disk" if the longest delay was a sync, and otherwise "machine"."""
     delays: tuple[tuple[float, float], ...] = ()
     """Start and length of each delay."""
     slowdown_needed: float = 0
@@ -400,6 +405,7 @@ class MessagesLate(RunnerEvent):
     """On average, messages arrived `mean_ns` later than planned."""
 
     mean_ns: float
+    resource: str = "machine"
     slowdown_needed: float = 0
     """As in `MachineBusy`."""
 
