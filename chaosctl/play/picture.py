@@ -116,7 +116,8 @@ class Painter:
         self._factor = plan.subject.timeouts.factor
         self.shows_doubt = DOUBT_CHECK in plan.subject.check_names
         self._of_facts = {info.leader_event, info.stepped_down_event, LEADER_SILENT, LEADER_CONFIRMED, *info.milestones}
-        self._event_count = 0
+        self._event_count = self._outages_ns = 0
+        self._outage_facts: list[Fact] = []
         self._start_over([])
 
     def picture(self, rows: Rows, now_ns: int, span_ns: int) -> Picture:
@@ -178,7 +179,6 @@ class Painter:
     def _start_over(self, events: list[EventRow]) -> None:
         self._events, self._event_count = events, 0
         self._outages_ns = -OUTAGES_INTERVAL_NS
-        self._outage_facts: list[Fact] = []
         self._for_facts: list[EventRow] = []
         self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []

@@ -21,7 +21,7 @@ from chaosctl.play.engine import Control, Engine, Forecast
 from chaosctl.play.game import Command, Game, Move, Refused
 from chaosctl.play.picture import MAX_FLIGHT_NS
 from chaosctl.reports.harm import loss_sentence
-from chaosctl.reports.highlights import highlights_of, in_brief
+from chaosctl.reports.highlights import highlights_of
 from chaosctl.reports.story import failed_checks
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
@@ -134,7 +134,7 @@ class Simulated(Engine):
         run = StoredRun(Path(), {}, result.recording, result.verdict, result.metrics, experiment)
         check = next(iter(failed_checks(run).values()), None)
         why = loss_sentence(run, check) or check.why if check else result.verdict.why
-        metrics = ", ".join(f"{each.name} {each.value}" for each in in_brief(highlights_of(run)))
+        metrics = ", ".join(f"{each.name} {each.value}" for each in highlights_of(run))
         if self._is_wanted(moves):
             self.forecast = Forecast(now_ns, end_ns, result.verdict.verdict, as_sentence(printable(why)), metrics)
 

@@ -220,14 +220,8 @@ def _groups(recording: Recording) -> list[_Group]:
 def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
     """Return the row of a fault after which nobody waited for a recovery. So it claims none, and says what was seen."""
     later = calls_between(recording, fault.end_ns, until_ns)
-    unserved = [call for call in later if not call.is_in_time]
-    if gave_up:
-        afterwards = "not recovered"
-    elif unserved:
-        seconds = max(0, unserved[-1].due_ns - fault.end_ns) / NS_PER_S
-        afterwards = f"{len(unserved)} of {len(later)} not served, the last after {seconds:.1f} s"
-    else:
-        afterwards = f"{len(later)} of {len(later)} served" if later else ""
+    served = f"{sum(call.is_in_time for call in later)} of {len(later)} served" if later else ""
+    afterwards = "not recovered" if gave_up else served
     at = f"{fault.start_ns / NS_PER_S:.1f} s"
     return StepRow(printable(fault.row.name), at, effect_text(recording, [fault], until_ns), afterwards)
 

@@ -15,7 +15,7 @@ of a partition, or one kind of operation.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
@@ -60,8 +60,6 @@ class Highlight(NamedTuple):
     note: str = ""
     scope: str = PHASE_LABELS["all"]
     """What the value covers, for the tile of a page. A line of text has room only for the note."""
-    repeats_outage: bool = False
-    """Whether it is a latency that is only a lower bound, because operations got no answer."""
     is_missed: bool = False
     """Whether this very value failed a threshold."""
     is_harm: bool = False
@@ -94,11 +92,6 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
     measured = [each._replace(note=each.note or "whole run") if lines[each.name] > 1 else each for each in measured]
     special_lines = [*_risen_latency(run), *_busiest_node(run, measured), *_regions(run)]
     return [*measured[:MAX_METRICS], *special_lines]
-
-
-def in_brief(highlights: Sequence[Highlight]) -> tuple[Highlight, ...]:
-    """Return the key metrics without what the outages in an outline already tell."""
-    return tuple(each for each in highlights if not each.repeats_outage)
 
 
 def metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -173,18 +166,14 @@ def _harms(run: StoredRun, lost_threshold: ThresholdResult | None) -> Iterator[H
 
 
 def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
-    """Yield the lowest percentile of latency that rose during faults, if one did."""
+    """Yield the lowest percentile of latency that rose during faults. A lower bound would only repeat the timeout."""
     for name in ("latency-p50", "latency-p95", "latency-p99"):
-        measured = {phase: overall_value(run, name, phase) for phase in PHASES}
-        latencies = {phase: latency.value for phase, latency in measured.items() if latency and latency.value}
+        measured = (overall_value(run, name, phase) for phase in PHASES)
+        latencies = {each.phase: each.value for each in measured if each and each.value and not each.is_lower_bound}
         calm = "before" if "before" in latencies else "after"
         if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
-            note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
-            is_lower_bound = measured["faults"] is not None and measured["faults"].is_lower_bound
-            value = format_measured(measured["faults"], "ms")
-            yield Highlight(
-                name, value, _with_warning(run, name, note), PHASE_LABELS["faults"], repeats_outage=is_lower_bound
-            )
+            note = _with_warning(run, name, f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}")
+            yield Highlight(name, format_rounded(latencies["faults"], "ms"), note, PHASE_LABELS["faults"])
             return
 
 

@@ -1,6 +1,6 @@
 """The outages of a run in words, for its timeline and for the note beside its downtime.
 
-downtime  0.131 s  1.00 s for clients of n2; 2 outages, 0.240 s in all
+For example: "2 outages, 0.240 s in all; 1.00 s on the minority side".
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -25,7 +25,8 @@ def downtime_notes(recording: Recording) -> Iterator[str]:
         yield f'for "{f}" operations'
     if len(counted) > 1:
         yield f"{len(counted)} outages, {format_rounded(sum(outage.seconds for outage in counted), 's')} in all"
-    if text := outage_text(recording, outages.select(Slice(side=MINORITY))):
+    cut_off = [gap for gap in outages.select(Slice(side=MINORITY)) if gap not in counted]
+    if text := outage_text(recording, cut_off):
         yield f"{text} on the minority side"
     ours = [gap for gap in outages.of_system if overlapping_spans(outages.stops_of_majority, gap.at_most)]
     if text := outage_text(recording, ours):

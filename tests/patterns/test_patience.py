@@ -57,12 +57,8 @@ def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(si
     assert not run.events("dead_lettered")
 
 
-@pytest.mark.parametrize(
-    ("overrides", "verdict"),
-    [([], "unknown"), (["workload.timeout=200ms"], "fail"), (["workload.timeout=1s"], "pass")],
-    ids=["default", "as advised", "chosen"],
-)
-def test_the_default_patience_of_clients_does_not_hide_an_outage(simulate, overrides, verdict):
+@pytest.mark.parametrize("overrides", [[], ["workload.timeout=200ms"], ["workload.timeout=5s"]])
+def test_the_patience_of_clients_does_not_hide_an_outage(simulate, overrides):
     experiment = """
         duration = "3s"
         system = { pattern = "raft", options = { election_timeout_min = "400ms", election_timeout_max = "500ms" } }
@@ -72,5 +68,4 @@ def test_the_default_patience_of_clients_does_not_hide_an_outage(simulate, overr
     """
     run = simulate(experiment, 1, overrides)
 
-    assert run.verdict == verdict, run.why
-    assert ('Set workload.timeout = "0.2s"' in run.why) == (verdict == "unknown")
+    assert run.verdict == "fail", run.why

@@ -145,25 +145,10 @@ class Files:
             assert time in answers
             return
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
-        fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
-        waiting = [call for call in calls if call["due"] < next_answer and call["end"] >= time]
-        failed = [call for call in waiting if not call.get("is_in_time")]
-        outlasting = [call for call in waiting if any(call["due"] < end <= call["end"] for end in fault_ends)]
-        assert any(call["due"] <= time for call in failed + outlasting), "it begins with an unserved operation"
-
-        # An outage ends with an unserved operation or an answer. That of a side may end with a partition.
-        ends = [min(call["end"], next_answer) for call in failed + outlasting]
-        ends += [row["time"] for row in self.faults if nodes and row["time"] <= next_answer]
-        assert any(end - time == pytest.approx(length, rel=0.006) for end in ends)
-        if not nodes:
-            last_failure = max((min(call["end"], next_answer) for call in failed if call["due"] >= time), default=time)
-            assert length >= 0.994 * (last_failure - time)
-
-    def check_count(self, start, end, f, nodes, count):
-        """Check "3 operations are not served until". The end is rounded to a millisecond."""
-        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
-        assert not any(call.get("is_in_time") and start < call["end"] < end - MS for call in calls)
-        assert count <= sum(call["due"] < end + MS and call["end"] > start for call in calls)
+        assert length <= 1.006 * (next_answer - time), "no answer interrupts it"
+        assert any(call["due"] <= time <= call["end"] for call in calls), "it begins with a client that asks"
+        failures = [call["due"] for call in calls if not call.get("is_in_time") and time <= call["end"] < next_answer]
+        assert nodes or length >= 0.994 * (max(failures, default=time) - time), "it lasts until the last failure"
 
     def check_share(self, start, end, f, nodes, percent):
         """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
@@ -217,24 +202,13 @@ def check_every_line(folder):
 
     for time, text in lines:
         outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (\S+) (m?s))'
-        text = text.replace("get their next answer", "are served again")  # noqa: PLW2901 - both name an answer.
-        if match := re.fullmatch(outage, text):
+        if match := re.fullmatch(outage, text.replace("at least ", "")):
             f, nodes, number, unit = match.groups()
             length = number and float(number) * {"ms": 1e6, "s": 1e9}[unit]
             files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
         elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
             percent, f, nodes, until = match.groups()
             files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
-        elif match := re.match(r'(\d+) of (\d+) (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
-            served, due, f, nodes, until = match.groups()
-            percent = 100 * int(served) / int(due)
-            files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), percent)
-        elif match := re.fullmatch(r'(\d+) (?:"(.+)" )?operations?(?: at (.+))? \w+ not served until (\S+) s', text):
-            count, f, nodes, until = match.groups()
-            files.check_count(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(count))
-        elif match := re.fullmatch(r'one "(.+)" operation at (.+) is not served', text):
-            calls = [call for call in files.calls if (call["f"], call["home"]) == match.groups()]
-            assert any(call["due"] <= time <= call["end"] for call in calls)
         elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
             event = "exited" if "exits" in text else "started"
             assert (time, match[1], event) in [(row["time"], row["node"], row["event"]) for row in files.events]
@@ -306,9 +280,9 @@ def test_leader_crash_lists_successor_and_outage(store):
     assert lines_of(store(builder, PASS)) == [
         "1 n2 leads (term 1)",
         "1000 n2 (leader) crashes",
-        "1000 clients are not served for 142 ms",
+        "1000 clients are not served for 152 ms",
         "1120 n1 leads (term 2)",
-        "1152 clients get their next answer",
+        "1152 clients are served again",
         "2000 n2 restarts",
     ]
 
@@ -320,16 +294,16 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
         builder.call(at_ms, 2, node="n3")
     assert lines_of(store(builder, PASS)) == [
         "1000 a partition isolates n3",
-        '1000 "write" operations at n3 are not served for 902 ms',
+        '1000 "write" operations at n3 are not served for 1.00 s',
         "2000 the partition heals",
-        '2002 "write" operations at n3 get their next answer',
+        '2002 "write" operations at n3 are served again',
     ]
 
 
 def test_pause_between_two_failures_is_not_told_as_an_outage(store):
     builder = RunBuilder().fault(1000, 3000, "crash", targets=["n1"])
     builder.call(100, 2).call(1100, 2, REFUSED).call(2900, 2, REFUSED).call(5000, 2)
-    assert lines_of(store(builder, PASS))[1:-1] == ["1100 2 operations are not served until 2.902 s"]
+    assert lines_of(store(builder, PASS))[1:-1] == []
 
 
 def test_fault_names_the_role_that_only_some_nodes_have(tmp_path):
@@ -360,21 +334,21 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
     for at_ms in range(1000, 2000, 100):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
-    assert "1000 10 of 20 operations are served until 2.000 s, in 10 % of the clients' time" in lines_of(run)
-    assert story_of(run).metrics[0].note.startswith("of the clients' time")
+    assert "1000 50 % of operations are served until 2.000 s" in lines_of(run)
+    assert story_of(run).metrics[1].note.startswith("of the clients' time")
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
     assert lines_of(store(builder, PASS))[1:3] == [
-        "1000 clients are not served for 482 ms",
-        "1482 80 % of operations are served until 2.500 s",
+        "1000 clients are not served for 502 ms",
+        "1502 79 % of operations are served until 2.500 s",
     ]
 
 
 def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
     builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
-    assert "2480 clients are not served for 402 ms" in lines_of(store(builder, PASS))
+    assert "2480 clients are not served for 422 ms" in lines_of(store(builder, PASS))
 
 
 def test_node_restarts_only_after_its_last_crash(store):

@@ -85,9 +85,9 @@ def test_report_respects_width_and_encoding(store, width, encoding):
 
 def test_metric_names_wrap_at_hyphens(store):
     lines = terminal_report(store(*failed_run()), width=50, show_all=True).splitlines()
-    line_number = next(number for number, line in enumerate(lines) if line.startswith("longest-"))
-    assert lines[line_number].split()[0] == "longest-"
-    assert lines[line_number + 1].split()[0] == "unavailability"
+    line_number = next(number for number, line in enumerate(lines) if line.startswith("recovery-"))
+    assert lines[line_number].split()[0] == "recovery-"
+    assert lines[line_number + 1].split()[0] == "time"
 
 
 @pytest.mark.parametrize(

@@ -63,17 +63,19 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
     story = story_of(store(builder, PASS | {"thresholds": [threshold]}))
     metrics = story.metrics
-    assert [(metric.name, metric.value) for metric in metrics] == [("availability", "100 %"), ("latency-p50", "501 ms")]
+    assert [(metric.name, metric.value) for metric in metrics] == [
+        ("downtime", "1.00 s"),
+        ("availability", "100 %"),
+        ("latency-p50", "501 ms"),
+    ]
     assert story.unserved.text == "Unserved during faults: 10 of 10 got an answer only after the fault had ended."
-    assert metrics[0].note == "threshold: at least 99 %; before 100 %, during faults 0 %, after 100 %"
+    assert metrics[1].note == "threshold: at least 99 %; before 100 %, during faults 0 %, after 100 %"
 
 
-def test_longest_unavailability_names_its_operation_and_side(store):
-    run = store(run_with_isolated_node(), PASS)
-    run.experiment.highlight = ["downtime"]
-    outage = story_of(run).metrics[1]
-    assert (outage.value, outage.note) == ("0.992 s", "read, minority side, from 1.000 s")
-    assert "downtime (read, minority side)" in [row[0] for row in metric_table(run, show_all=False).rows]
+def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
+    downtime = story_of(store(run_with_isolated_node(), PASS)).metrics[0]
+    assert downtime.value.startswith("under 0.0")
+    assert downtime.note == "1.00 s on the minority side"
 
 
 def test_no_row_of_metrics_is_all_zeros(store):
@@ -118,7 +120,7 @@ def test_availability_mentions_startup(store, failed_until_ms):
     builder.event(200, "n2", "became_leader", term=1)
     builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
 
-    availability = story_of(store(builder, PASS)).metrics[0]
+    availability = story_of(store(builder, PASS)).metrics[1]
     mentions_startup = "before 100 % (ready at 0.202 s)" in availability.note
     assert mentions_startup == (failed_until_ms > 0)
 

@@ -24,7 +24,7 @@ from chaosctl.search.baseline_changes import compare_with, find_changes
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
-from tests.conftest import EXPERIMENTS, SHORT_PAXOS
+from tests.conftest import EXPERIMENTS, SHORT_PAXOS, quick_first
 
 SEED_COUNT = len(SEEDS)
 
@@ -211,6 +211,13 @@ def test_unchanged_code_is_not_worse(chaosctl):
     assert "ask is not worse than its baseline" in result.stdout
 
 
+def test_a_downtime_is_worse_only_beyond_the_upper_bound_of_its_baseline():
+    before = make_baseline(downtime__all=0.0)
+    before.upper_bounds = {"downtime/all": 0.16}
+    changes = [find_changes(before, make_baseline(downtime__all=now), tolerance=None) for now in (0.1, 0.2)]
+    assert [change.is_worse for (change,) in changes] == [False, True]
+
+
 def test_regression_exits_1(chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
@@ -221,7 +228,7 @@ def test_regression_exits_1(chaosctl, tmp_path):
 
     assert result.exit_code == 1
     assert "latency-p50" in result.stdout
-    assert "+100 %" in result.stdout
+    assert "2 times" in result.stdout
 
 
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
@@ -319,14 +326,17 @@ def test_a_baseline_has_one_line_per_seed_and_metric(saved):
     assert len(json.loads(latency.partition(":")[2])) == SEED_COUNT
 
 
-def test_a_changed_system_is_compared_and_named(chaosctl):
+@pytest.mark.parametrize(("highlight", "exit_code"), quick_first(1, [("[]", 0), ('["messages-per-operation"]', 1)]))
+def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosctl, highlight, exit_code):
+    changes = ("--set", "system.nodes=5", "--set", f"highlight={highlight}")
+    result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", *changes)
 
-    result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "system.nodes=5")
-
-    assert result.exit_code == 1
+    assert result.exit_code == exit_code
     assert "messages-per-operation" in result.stdout, "each phase asks five acceptors instead of three"
     assert "Changed: system.nodes was 3, now 5." in result.stdout
-    assert "--set system.nodes=5" in result.stdout, "the suggested run is the one that was measured"
+    assert ("--set system.nodes=5" in result.stdout) == bool(exit_code), (
+        "the suggested run is the one that was measured"
+    )
 
 
 def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):

@@ -1,10 +1,10 @@
 """When each node was down and which nodes lost data, from the runner's events.
 
 Checks use this to see why a node could not answer, and reports to draw it. The runner, which starts and kills the
-nodes, records three events that make one `Downtime`:
+nodes, records three events that make one `NodeDowntime`:
 
     event      Killed or Exited     Started      Ready
-    Downtime   died_ns ──────────── started_ns ─ ready_ns
+    NodeDowntime   died_ns ──────────── started_ns ─ ready_ns
 
 A step that never came, as when a node is not restarted, has the time END_OF_TIME.
 """
@@ -19,7 +19,7 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 
-class Downtime(NamedTuple):
+class NodeDowntime(NamedTuple):
     """An interval in which a node could not serve. The node's first start counts as one."""
 
     died_ns: int
@@ -35,14 +35,14 @@ class Downtime(NamedTuple):
         return self.died_ns < self.started_ns
 
 
-_READY_FROM_THE_START = Downtime(died_ns=0, started_ns=0, ready_ns=0)
+_READY_FROM_THE_START = NodeDowntime(died_ns=0, started_ns=0, ready_ns=0)
 """The state of a node before its first event."""
 
 
 @cached_per_recording
-def downtimes_of(recording: Recording) -> dict[str, list[Downtime]]:
+def downtimes_of(recording: Recording) -> dict[str, list[NodeDowntime]]:
     """Return each node's downtimes in order. Nodes without any are omitted."""
-    by_node: defaultdict[str, list[Downtime]] = defaultdict(list)
+    by_node: defaultdict[str, list[NodeDowntime]] = defaultdict(list)
     for event in events_of(recording, Started, Ready, Killed, Exited):
         _apply_event(event, by_node[event.node])
     return {node: downtimes for node, downtimes in by_node.items() if downtimes}
@@ -77,7 +77,7 @@ def own_exits(recording: Recording) -> list[Exited]:
     ]
 
 
-def _apply_event(event: RunnerEvent, downtimes: list[Downtime]) -> None:
+def _apply_event(event: RunnerEvent, downtimes: list[NodeDowntime]) -> None:
     """Advance the last of a node's downtimes, or begin a new one."""
     latest = downtimes[-1] if downtimes else _READY_FROM_THE_START
     has_process = latest.started_ns != END_OF_TIME
@@ -85,13 +85,13 @@ def _apply_event(event: RunnerEvent, downtimes: list[Downtime]) -> None:
 
     match event:
         case Started() if not has_process:  # A restart.
-            downtimes[-1] = Downtime(latest.died_ns, started_ns=event.time)
+            downtimes[-1] = NodeDowntime(latest.died_ns, started_ns=event.time)
         case Started():  # The first start.
-            downtimes.append(Downtime(died_ns=event.time, started_ns=event.time))
+            downtimes.append(NodeDowntime(died_ns=event.time, started_ns=event.time))
         case Ready() if not is_ready:
             started_ns = min(latest.started_ns, event.time)  # Without a `Started` event, it is still END_OF_TIME.
-            downtimes[-1] = Downtime(latest.died_ns, started_ns, ready_ns=event.time)
+            downtimes[-1] = NodeDowntime(latest.died_ns, started_ns, ready_ns=event.time)
         case Killed() | Exited() if has_process:  # A killed node also exits. Count that once.
             if not is_ready:  # It died while it was starting. Close that downtime, so that the two do not overlap.
                 downtimes[-1] = latest._replace(ready_ns=event.time)
-            downtimes.append(Downtime(died_ns=event.time))
+            downtimes.append(NodeDowntime(died_ns=event.time))

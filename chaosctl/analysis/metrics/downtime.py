@@ -27,7 +27,7 @@ class Downtime:
     - One node or shard that is down while others answer is no outage, and lowers `availability` instead. To measure the
       clients of one node alone, set `side` to its name.
     - The truth lies within `extra.bounds`, which a higher rate narrows. A threshold between them is `unknown`.
-    - If no outage was seen, the value is 0. Reports then give the longest time between two answers: "under 0.16 s".
+    - Without an outage, the value is 0. Reports then give the longest that the rate could overlook: "under 0.16 s".
     - `extra.outages` counts the outages of 50 ms or more, and `extra.total_s` is their sum.
     - A run with a `script` has no value, because it asks too rarely.
     """
@@ -116,10 +116,12 @@ def recoveries_of(recording: Recording) -> list[Gap]:
     for gap in gaps:
         for since_ns, until_ns in overlapping_spans(calm_spans, gap.at_most):
             [part] = gap.within([(since_ns, until_ns)])
+            at_most, at_least = (since_ns, part.at_most[1]), (since_ns, part.at_least[1])
             if part.seconds:
-                at_most, at_least = (since_ns, part.at_most[1]), (since_ns, part.at_least[1])
                 is_open = part.is_open or part.at_most[1] == until_ns
                 recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
-            elif part.at_most[0] == since_ns:
-                recoveries.append(part)
+            elif part.at_most[0] == since_ns or (
+                part.at_most[1] < until_ns and any(map(demand.is_unserved, gap.missed))
+            ):
+                recoveries.append(part._replace(at_most=at_most))  # A stray failure may be the end of the recovery.
     return recoveries

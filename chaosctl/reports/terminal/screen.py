@@ -28,14 +28,13 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
-from chaosctl.reports.highlights import in_brief
 from chaosctl.reports.logs import Quotes, quotes_of
 from chaosctl.reports.outline import Need, Outline, outline_of
 from chaosctl.reports.refusals import refusals_note
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.steps import StepRow
-from chaosctl.reports.story import Story, failed_checks, story_of
+from chaosctl.reports.story import failed_checks, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
     INDENT,
@@ -160,7 +159,6 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     if outline := None if story.steps else outline_of(run):
         versions = _outline_versions(outline, story.description, symbols, width)
         yield _Section(_Priority.OUTLINE, versions, unless=_Priority.DIAGRAM)
-        story = replace(story, metrics=in_brief(story.metrics))
     if story.description:
         description = Group("", paragraph_of(story.description, width))
         yield _Section(_Priority.DESCRIPTION, [description], unless=_Priority.OUTLINE)
@@ -177,7 +175,12 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     not_tried_priority = _Priority.MINOR if is_explained else _Priority.CAVEATS
     yield _Section(not_tried_priority, _sentence_versions(story.not_tried, width, MAX_NOTE_ROWS))
     yield _Section(_Priority.CAVEATS, _sentence_versions(problems, width, MAX_NOTE_ROWS))
-    yield from _metric_sections(story, width)
+    if story.metrics:
+        yield _Section(_Priority.MINOR, [""])
+        yield _Section(_Priority.METRICS, [highlights_table(story, width)])
+    if story.unserved:
+        priority = _Priority.MINOR if is_explained or story.unserved.is_minor else _Priority.METRICS
+        yield _Section(priority, [paragraph_of(story.unserved.text, width)])
     if refusals := refusals_note(run.recording, only_notable=True):
         yield _Section(_Priority.MINOR if is_explained else _Priority.METRICS, _sentence_versions([refusals], width))
     if story.reproduce_command:
@@ -193,19 +196,6 @@ def _quote_versions(quotes: Quotes, width: int) -> Iterator[RenderableType]:
     """Yield ever fewer lines of the logs. One or two may take a second row each."""
     for limit in range(min(len(quotes.ranked), MAX_QUOTE_ROWS), 0, -1):
         yield quotes_block(quotes, width, limit, rows_each=min(2, MAX_QUOTE_ROWS // limit))
-
-
-def _metric_sections(story: Story, width: int) -> Iterator[_Section]:
-    if story.metrics:
-        # The steps that led to a failure may need every row. The reason for unserved operations then replaces a gap.
-        is_crowded = story.verdict == "fail" and not story.steps and story.unserved and not story.unserved.is_minor
-        table = highlights_table(story, width)
-        if is_crowded:
-            yield _Section(_Priority.MINOR, [""])
-        yield _Section(_Priority.METRICS, [table if is_crowded else Group("", table)])
-    if story.unserved:
-        priority = _Priority.MINOR if story.unserved.is_minor else _Priority.METRICS
-        yield _Section(priority, [paragraph_of(story.unserved.text, width)])
 
 
 def _outline_versions(outline: Outline, description: str, symbols: Symbols, width: int) -> Iterator[RenderableType]:

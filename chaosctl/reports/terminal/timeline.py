@@ -78,7 +78,8 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
     rows = [Row("availability", "".join(levels), kind="availability")]
     for label, side in sides.items():
         rows.append(Row(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
-    for label, occurrences in [("outage", notable_outages(outages_of(run.recording).of_system)), *faults]:
+    rows.append(Row("outage", _bar(notable_outages(outages_of(run.recording).of_system), axis, symbols), kind="fault"))
+    for label, occurrences in faults:
         rows.append(Row(label, _bar(occurrences, axis, symbols), kind="fault"))
     rows.append(Row("", ticks(axis), kind="axis"))
 

@@ -36,7 +36,7 @@ def about(value, tolerance=0.02):
 
 
 def call_every_100_ms(run, fails=lambda _ms: False, **call):
-    """Add operations that take 10 ms each. Ten failures in a row therefore span 0.91 s."""
+    """Add operations that take 10 ms each. After ten failures in a row, an answer comes 1.01 s after the first."""
     for ms in range(0, END_MS, 100):
         run.call(ms, 10, UNAVAILABLE if fails(ms) else "ok", **call)
     return run
@@ -199,8 +199,11 @@ def test_final_reads_and_late_answers_do_not_raise_availability():
 
 
 def test_idle_time_after_an_outage_does_not_count():
-    run = RunBuilder().call(0, 10).fault(1000, 1300).call(1200, 1000, "info:timeout").call(4000, 10)
-    assert run.value("downtime") == 1
+    run = RunBuilder().fault(1000, 2000).call(6000, 10)
+    for ms in range(0, 2000, 10):
+        run.call(ms, 1, UNAVAILABLE if ms >= 1000 else "ok")
+    assert run.value("downtime") == about(1, tolerance=0.15)
+    assert run.metric("downtime").bounds == about([1, 5], tolerance=0.03)
 
 
 @pytest.mark.parametrize(
@@ -226,17 +229,10 @@ def test_an_operation_that_no_client_asks_for_again_has_no_open_outage():
     assert result.result == "pass"
 
 
-def test_late_answers_do_not_end_an_outage():
-    run = RunBuilder(timeout=0.5).call(0, 10)
-    for ms in range(1000, 3000, 100):
-        run.call(ms, 600)
-    assert run.value("downtime") == 2.4  # Until the timeout of the one that was due at 2.9 s.
-
-
 def test_reads_that_work_do_not_hide_an_outage_of_writes():
     run = call_every_100_ms(RunBuilder(), f="read")
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 4000, f="write")
-    assert run.value("downtime") == 2.91
+    assert run.value("downtime") == 3.01
     assert run.value("downtime", f="read") == 0
 
 
@@ -245,14 +241,14 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     call_every_100_ms(run, fails=lambda ms: ms // 1000 in (1, 5))
-    assert run.value("downtime") == 0.91
+    assert [run.value("downtime", side=side) for side in ("", "majority", "minority")] == [0, 0, 1.01]
 
 
 def test_an_outage_can_outlast_its_partition():
-    run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n2"], ["n1", "n3"]]))
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
-    assert run.value("downtime") == 3.91
-    assert run.value("downtime", phase="faults") == 1
+    assert run.value("downtime", side="minority") == 4.01
+    assert run.value("downtime", side="minority", phase="faults") == 1
 
 
 @pytest.mark.parametrize(("last_failure_ms", "is_lower_bound"), [(3500, False), (END_MS - 100, True)])
@@ -261,4 +257,4 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
     call_every_100_ms(run, fails=lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
     row = run.metric("recovery-time")
-    assert (row.value, row.is_lower_bound) == ((last_failure_ms - 2000) / 1000, is_lower_bound)
+    assert (row.bounds[0], row.is_lower_bound) == (about((last_failure_ms - 2000) / 1000), is_lower_bound)

@@ -1,13 +1,18 @@
 """`downtime` against outages of known length. It must describe the system, whatever the clients do."""
 
 import random
+import re
 
 import pytest
 
 from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.downtime import Downtime
 from chaosctl.analysis.metrics.metric import Observed
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.model import Threshold
 from tests.analysis.metrics.run_builder import MS, RunBuilder
+from tests.conftest import quick_first
 
 
 def close_to(seconds):
@@ -40,3 +45,96 @@ def between(start_ms, end_ms, affects=lambda _f, _node, _key: True):
 
 def downtime(run):
     return Downtime().measure(Observed(run.recording))[0]
+
+
+def judged(run, **threshold):
+    [result] = judge_thresholds([Threshold(metric="downtime", **threshold)], run.metrics(), run.recording)
+    return result
+
+
+# Outages that are planted in simulated systems.
+
+PLANTED = {
+    "crash": ('pattern = "single", nodes = 1', 'kind = "crash", target = "n1", restart_after = "700ms"', 0.7),
+    "pause": ('pattern = "single", nodes = 1', 'kind = "pause", target = "n1", duration = "1500ms"', 1.5),
+    "quorum": ('pattern = "quorum-register"', 'kind = "pause", target = ["n1", "n2"], duration = "1s"', 1),
+    "follower": ('pattern = "raft"', 'kind = "pause", target = "follower", duration = "1500ms"', 0),
+    "leader": ('pattern = "raft", options.election_timeout_min = "300ms"', 'kind = "pause", target = "leader"', None),
+    "split": ('pattern = "multi-paxos"', 'kind = "partition", groups = [["leader"], ["rest"]]', None),
+    "standby": ('pattern = "leader-workers", nodes = 5', 'kind = "crash", target = "leader"', None),
+}
+"""The system, its fault, and the true downtime. None stands for the time until the next leader says that it leads."""
+
+CLIENTS = [(50, "100ms"), (50, "5s"), (150, "1s")]
+
+
+def planted(name):
+    system, fault, _ = PLANTED[name]
+    return f'duration = "3s"\ngrace = "500ms"\nsystem = {{ {system} }}\nfaults = [{{ at = "1300ms", {fault} }}]'
+
+
+@pytest.mark.parametrize(
+    ("name", "rate", "timeout"), quick_first(5, [(name, *clients) for name in PLANTED for clients in CLIENTS])
+)
+def test_every_client_measures_the_planted_outage(simulate, name, rate, timeout):
+    run = simulate(planted(name), 1, [f"workload.rate={rate}", f"workload.timeout={timeout}"])
+    true_s = PLANTED[name][-1]
+    assert run.metric("downtime") == close_to(run.metric("takeover-time") if true_s is None else true_s)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("name", "clients", "limit", "verdict"),
+    [
+        ("crash", "rate=2", "500ms", "fail"),
+        ("crash", "rate=2", "900ms", "pass"),
+        ("standby", "clients=3", "600ms", "pass"),
+    ],
+)
+def test_a_threshold_between_the_bounds_names_a_rate_that_decides_it(simulate, name, clients, limit, verdict):
+    text = f'{planted(name)}\nexpect.thresholds = [{{ metric = "downtime", max = "{limit}" }}]'
+    [vague] = simulate(text, 1, [f"workload.{clients}"]).finished.verdict.thresholds
+    assert vague.result == "unknown"
+
+    [rate] = re.findall(r"Set workload.rate = (\S+)\.$", vague.why)
+    assert simulate(text, 1, [f"workload.rate={rate}"]).verdict == verdict
+
+
+# Outages of a model, whose every operation is known.
+
+
+@pytest.mark.parametrize("holds", [False, True])
+@pytest.mark.parametrize("latency_ms", [2, 100])
+def test_working_reads_do_not_hide_an_outage_of_writes(holds, latency_ms):
+    run = modelled(between(1000, 3000, lambda f, *_: f == "write"), holds=holds, latency_ms=latency_ms, timeout_ms=5000)
+    assert downtime(run).value == close_to(2)
+
+
+@pytest.mark.parametrize("dead_keys", [2, 5, 8])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_dead_shard_is_a_share_over_a_period(dead_keys, seed):
+    run = modelled(between(1000, 4000, lambda _f, _node, key: key < dead_keys), seed=seed)
+    [period] = degraded_periods(run.recording)
+    assert downtime(run).value == 0
+    assert len(period.unserved) / period.due_count == pytest.approx(dead_keys / 10, abs=0.1)
+    assert (period.end_ns - period.start_ns) / MS / 1000 == close_to(3)
+
+
+def test_outages_in_quick_succession_are_counted_and_added_up():
+    value = downtime(modelled(lambda at_ms, *_: 1200 <= at_ms < 4200 and at_ms % 600 < 500))
+    assert (value.value, value.extra["outages"], value.extra["total_s"]) == (close_to(0.5), 5, close_to(2.5))
+
+
+def test_no_rate_proves_a_downtime_of_zero():
+    run = modelled(between(0, 0))
+    assert [judged(run, max=limit).result for limit in (0, 0.01, 0.1)] == ["unknown", "unknown", "pass"]
+
+
+@pytest.mark.parametrize(("has_chosen_faults", "overall_s"), [(True, 0.5), (False, 2)])
+def test_each_fault_has_a_value_and_our_own_stop_of_a_majority_stands_apart(has_chosen_faults, overall_s):
+    run = modelled(lambda at_ms, *_: 1000 <= at_ms < 1500 or 3000 <= at_ms < 5000, has_chosen_faults=has_chosen_faults)
+    for name, targets, start_ms, end_ms in [("one", ["n1"], 1000, 2000), ("two", ["n1", "n2"], 3000, 4500)]:
+        run.fault(start_ms, end_ms, name=name, targets=targets)
+        run.event(end_ms + 700, "runner", "step_ended", role="runner", fault=name, has_recovered=True)
+    assert downtime(run).value == close_to(overall_s)
+    assert [judged(run, fault=name, max=1).result for name in ("one", "two")] == ["pass", "fail"]

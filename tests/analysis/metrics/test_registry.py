@@ -12,7 +12,7 @@ def test_every_metric_has_a_description_and_a_unit(name):
     assert metric.__doc__
     assert metric.unit
     assert metric.better in {"higher", "lower", ""}
-    assert set(load(name).dimensions) <= {"phase", "side", "f", "node", "region"}
+    assert set(load(name).dimensions) <= {"phase", "side", "f", "node", "region", "fault"}
 
 
 @pytest.mark.parametrize("name", METRICS)

@@ -56,7 +56,7 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
     quick_first(
         2,
         [
-            ("downtime", 'pattern = "raft", nodes = 3', SPLIT),
+            ("downtime", 'pattern = "single", nodes = 3', SPLIT),
             ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
             ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
             ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
@@ -101,7 +101,7 @@ def test_short_outage_that_was_cut_off_may_outlast_a_long_one():
     for at_ms in range(0, 10_000, 100):
         run.call(at_ms, 1, "fail:connection-refused" if 1000 <= at_ms < 4000 or 7500 <= at_ms < 8000 else "ok")
     outage = run.metric("downtime")
-    assert (outage.value, outage.is_lower_bound) == (2.901, True)
+    assert (outage.value, outage.is_lower_bound) == (3.001, True)
 
 
 def test_ordinary_work_at_the_repair_cuts_nothing_off():

@@ -4,7 +4,6 @@ import pytest
 
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.steady_state import why_not_steady
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
@@ -23,7 +22,7 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "1s" }]
 def test_lock_conflicts_are_steady_and_count_from_the_start(simulate):
     run = simulate(CONTENTION)
     demand = demand_of(run.finished.recording)
-    periods = degraded_periods(demand, [outage for outage in outages_of(demand) if outage.seconds > 0.05])
+    periods = degraded_periods(run.finished.recording)
 
     assert run.verdict == "pass", run.why
     assert demand.startup_end_ns == 0

@@ -96,8 +96,10 @@ def test_a_client_that_has_moved_is_named_with_the_node_that_it_asked():
 
 
 def test_an_outage_and_a_recovery_name_only_their_own_operations():
-    run = run_with(3, TIMEOUT).call(7000, *QUICK_ERROR).call(7500, *QUICK_ERROR).call(7600, 20)
-    expected = '2 failed with "connection-broken": clients of n1 asked n1 from 7.000 s to 7.500 s.'
+    run = run_with(3, TIMEOUT).call(7600, 20)
+    for at_ms in range(7000, 7600, 100):
+        run.call(at_ms, *QUICK_ERROR)
+    expected = '6 failed with "connection-broken": clients of n1 asked n1 from 7.000 s to 7.500 s.'
     assert [evidence.text for evidence in judge(run, "recovery-time", max=0.1).evidence[1:]] == [expected]
     assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 

@@ -76,7 +76,7 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
 
 def test_tiles_name_their_phase_and_side(open_page, simulated):
     browser = open_page(simulated("split-brain/two-three-refuses"))
-    majority, minority, overall, *_ = browser.find_elements(By.CSS_SELECTOR, ".highlights > div")
+    majority, minority, _downtime, overall, *_ = browser.find_elements(By.CSS_SELECTOR, ".highlights > div")
     assert "majority side" in majority.text
     assert minority.text.splitlines() == ["availability, minority side", "0 %", "of operations, during faults"]
     assert "of operations, whole run" in overall.text

@@ -121,7 +121,7 @@ def test_metrics_are_not_rounded_up():
 
 
 def test_metrics_fit_a_narrow_terminal():
-    metrics = {"downtime/all": QUANTILES, "availability/all": QUANTILES}
+    metrics = {"messages-per-operation/all": QUANTILES, "availability/all": QUANTILES}
     lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=52).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 52

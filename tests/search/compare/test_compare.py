@@ -18,7 +18,7 @@ from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns
-from chaosctl.search.compare.document import as_document
+from chaosctl.search.compare.document import as_document, describe_regressions
 from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
@@ -157,13 +157,23 @@ def test_rating_follows_the_metrics_direction():
     assert rate([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
+@pytest.mark.parametrize(("new_s", "is_worse"), [([0.75] * 6, True), ([0.28] * 6, False), ([0.1, 0.75] * 3, False)])
+def test_a_longer_downtime_is_a_regression_unless_chance_or_the_bounds_explain_it(new_s, is_worse):
+    old = [make_result(seed, downtime__all=0.25) for seed in range(6)]
+    for result in old:
+        result.upper_bounds = {"downtime/all": 0.3}
+    new = [make_result(seed, downtime__all=seconds) for seed, seconds in enumerate(new_s)]
+    regressions = describe_regressions(as_document(comparison_of(old, new)))
+    assert [text.endswith("downtime rose by 0.50 s") for text in regressions] == [True] * is_worse
+
+
 def test_lower_bound_is_marked():
     ended = [make_result(seed, takeover_time__all=0.1) for seed in range(4)]
     unended = [make_result(seed, takeover_time__all=2.0) for seed in range(4)]
     for result in unended[:3]:
         result.lower_bounds = ("takeover-time/all",)
     text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
-    assert ">= 2 s x20 worse" in text
+    assert ">= 2 s 20 times worse" in text
     assert ">=: a lower bound" in text
 
 
@@ -372,7 +382,7 @@ def test_a_variant_that_a_busy_machine_disturbed_is_named():
 
 
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
-    column = [make_result(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
+    column = [make_result(0, downtime__faults=0.1, downtime__all=4.3)]
     assert "| whole run, downtime | 4.3 s | 4.3 s |" in render_markdown(as_document(comparison_of(column, column)))
 
 
