@@ -57,7 +57,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         faster(page)
         wait_for(lambda: set(page.texts(".node.leader .name")) - {leader})
         page.wait_for_text("#legend", "request_vote")
-        page.wait_for_text("#forecast", "PASS")
+        page.wait_for_text("#forecast", "(?s)PASS.*downtime")
 
         page.move("pause", leader)
         page.wait_for_text("#notice", f"{leader} is down already")
