@@ -168,7 +168,8 @@ class Painter:
 
     def _outages(self, rows: Rows, now_ns: int) -> list[Fact]:
         """Return the report's lines about outages. They need all operations, so they are renewed ever more rarely."""
-        if not self._outages_ns <= now_ns < self._outages_ns + max(OUTAGES_INTERVAL_NS, now_ns // 100):
+        now_ns -= now_ns % (OUTAGES_INTERVAL_NS * (1 + now_ns // (100 * OUTAGES_INTERVAL_NS)))
+        if now_ns != self._outages_ns:
             info = replace(self._info, load_end_ns=now_ns, end_ns=now_ns)
             recording = Recording(info, _between(rows.operations, 0, now_ns), [], _between(rows.faults, 0, now_ns))
             self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
@@ -178,7 +179,7 @@ class Painter:
 
     def _start_over(self, events: list[EventRow]) -> None:
         self._events, self._event_count = events, 0
-        self._outages_ns = -OUTAGES_INTERVAL_NS
+        self._outages_ns = -1
         self._for_facts: list[EventRow] = []
         self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []

@@ -18,6 +18,7 @@ from chaosctl.play.engine import Control
 from chaosctl.play.game import Action, Command, Game, Refused
 from chaosctl.play.picture import Painter
 from chaosctl.play.simulated import Simulated
+from chaosctl.reports.formatting import span_text
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL
@@ -194,3 +195,16 @@ def test_a_game_is_saved_even_if_its_pattern_is_gone():
 def test_an_application_is_refused_with_the_command_that_tests_it():
     with pytest.raises(BadInput, match=r"an application cannot be played.*chaosctl explore"):
         Game(str(EXAMPLES / "tickets" / "tickets.toml"), [], on_processes=False)
+
+
+def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
+    with simulating("single") as engine:
+        go_to(engine, 1000)
+        engine.move(Command("pause", ["n1"], ""))
+        go_to(engine, 2500)
+        engine.move(Command("heal", [], ""))
+        go_to(engine, 4000)
+        picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
+    downtime_s = read_run(engine.finish()).metrics.value("downtime")
+    assert 1 < downtime_s < 1.6
+    assert f"clients are not served for {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
