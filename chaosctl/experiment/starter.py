@@ -42,8 +42,7 @@ latency = {{ distribution = "exponential", mean = "1ms" }}
 
 [workload]
 kind = "{workload}"{workload_comment}
-clients = 5
-rate = 100                      # operations per second of all clients. Without it, each client sends after an answer.
+rate = 100                      # operations per second of all clients. For full speed, set `clients` in its place.
 # timeout = "1s"                # without an answer by then, an operation may have happened or not
 
 [workload.options]

@@ -339,7 +339,7 @@ class Game:
         experiment = plan.experiment
         has_no_load = experiment.workload.peak_rate == 0 and not experiment.workload.script
         if not has_no_load and (self.is_simulated or not experiment.workload.rate):
-            data.setdefault("workload", {})["rate"] = RATE
+            data.setdefault("workload", {})["rate"] = RATE if experiment.is_timed else experiment.rate or RATE
         apply_overrides(data, masking.mask(list(overrides)))
         if taken := [key for key in KEYS_OF_MOVES if key in data]:
             raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the file that the game saves.")

@@ -290,6 +290,8 @@ def _tested_text(run: StoredRun) -> str:
         return printable(f"{_system_text(run)}, counterexample of chaosctl verify")
     seed = run.metadata.get("seed", "?")
     clients = CLIENT_KINDS.get(run.recording.info.client_kind, "")
+    if rate := run.recording.info.default_rate:  # Under a fault, it may be too much without any sign of an overload.
+        clients += f", the default workload.rate of {rate:g}/s"
     return printable(join_nonempty(", ", _system_text(run), clients, _runtime_text(run), f"seed {seed}"))
 
 

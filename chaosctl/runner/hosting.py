@@ -42,7 +42,7 @@ MAX_EVENTS_PER_REQUEST = 50
 """Simulated events per node that a request may cause; the patterns need up to 15."""
 
 MIN_ANSWER_TIME_S = 0.005
-"""A workload without a `rate` sends each request after the last answer. We assume that this takes at least so long."""
+"""A closed loop sends each request after the last answer. We assume that this takes at least so long."""
 
 MAX_EVENTS_PER_S = NS_PER_S
 """The virtual clock cannot count more than one event per nanosecond."""
@@ -161,7 +161,7 @@ def _max_events_per_s(plan: Plan) -> int:
     The limit is generous: it lets every node talk to every other at full speed, and take part in every request.
     """
     workload = plan.experiment.workload
-    requests_per_s = workload.peak_rate
+    requests_per_s = workload.peak_rate or plan.experiment.rate
     if requests_per_s is None:
         requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_ANSWER_TIME_S
     requests_per_s *= 1 + workload.retries

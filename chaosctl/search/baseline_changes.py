@@ -103,10 +103,10 @@ def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
     """Yield each key that has another value now.
 
     A default that follows the system is part of its change: longer timeouts bring a longer grace period. But another
-    kind of workload sends other operations, whoever chose it.
+    kind of workload or another rate sends other operations, whoever chose it.
     """
     written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
-    chosen = written | {("workload", "kind")}
+    chosen = written | {("workload", "kind"), ("workload", "rate")}
     for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
         is_name_of_fault = (path[0], *path[2:]) == ("faults", "name")
         if path[0] not in IGNORED_KEYS and not is_name_of_fault:
@@ -123,7 +123,7 @@ def _with_defaults(plan: Plan) -> TomlTable:
     clients = plan.experiment.workload.client_count(len(plan.subject.serving_nodes))
     data = as_written(plan.experiment)
     data["system"]["nodes"] = plan.experiment.system.nodes
-    data["workload"] = data.get("workload", {}) | {"kind": plan.subject.workload_kind, "clients": clients}
+    data.setdefault("workload", {}).update(kind=plan.subject.workload_kind, clients=clients, rate=plan.experiment.rate)
     return data | {"grace": duration_text(round(plan.grace_s, 9))}
 
 

@@ -407,8 +407,8 @@ OPERATOR = 'kind = "operator", target = "n1"'
 @pytest.mark.parametrize(
     ("file", "problem"),
     [
-        (pattern_with("burst = 2"), "needs `rate`"),
-        (pattern_with("max_clients = 9"), "needs `rate`"),
+        (pattern_with("clients = 3, burst = 2"), "needs `rate`"),
+        (pattern_with("clients = 3, max_clients = 9"), "needs `rate`"),
         (pattern_with("rate = 9, clients = 9, max_clients = 8"), "at least `clients`"),
         (pattern_with('rate = 0, arrivals = "poisson"'), "the rate is 0"),
         (pattern_with("partition_writes = 2"), "needs a partition"),

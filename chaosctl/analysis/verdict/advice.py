@@ -164,6 +164,8 @@ def load_key(recording: Recording) -> str:
         return "workload.script"
     if recording.info.is_closed_loop:
         return "workload.clients"
+    if rate := recording.info.default_rate:
+        return f"workload.rate from chaosctl's default of {rate:g}/s"
     return " or ".join(f"workload.{key}" for key in ("rate", *recording.info.load_keys))
 
 

@@ -49,7 +49,7 @@ from chaosctl.analysis.verdict.advice import (
     unmatched_answers_clause,
 )
 from chaosctl.analysis.verdict.machine import describe_busy_machine
-from chaosctl.analysis.verdict.overload import OVERLOADED, why_still_overloaded
+from chaosctl.analysis.verdict.overload import OVERLOADED, why_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
@@ -110,7 +110,7 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
     """
     node_gaps = _gaps("node-problem", _describe_node_problems(recording))
     untested_gaps = _gaps("nothing-finished", _why_nothing_finished(recording))
-    if overload := why_still_overloaded(recording):  # It explains why operations did not finish or succeed.
+    if overload := why_overloaded(recording):  # It explains why operations did not finish or succeed.
         untested_gaps = [CoverageGap(OVERLOADED, overload)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))

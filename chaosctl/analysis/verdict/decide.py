@@ -55,10 +55,9 @@ def judge(
     if is_stopped:
         checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
         # A threshold is about the whole run, whose rest could have met or missed it.
-        thresholds = [
-            replace(each, result=Verdict.UNKNOWN, why=ENDED_EARLY, evidence=[], is_suspected=False, disturbance="")
-            for each in thresholds
-        ]
+        thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
+    elif recording.info.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
+        thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
     # A doubt is a reason why the run may have tested nothing.
     doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
     if not checks and not thresholds:
@@ -199,6 +198,10 @@ def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
     if result.result is Verdict.UNKNOWN or (must_fail and result.result is Verdict.PASS):
         return replace(untested(ENDED_EARLY), rank=result.rank)
     return result
+
+
+def _undecided(threshold: ThresholdResult, why: str) -> ThresholdResult:
+    return replace(threshold, result=Verdict.UNKNOWN, why=why, evidence=[], is_suspected=False, disturbance="")
 
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:

@@ -35,6 +35,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans
 from chaosctl.analysis.verdict.advice import capacity_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
+from chaosctl.analysis.verdict.overload import describe_backlog
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.support.units import NS_PER_S
 
@@ -116,7 +117,12 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
 
 def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
-    """Return a reason with advice if a simulated node was saturated just before this time. More time may not help."""
+    """Return a reason with advice if a simulated node was saturated just before this time. More time may not help.
+
+    A queue that our own default rate has built up is such a reason too.
+    """
+    if recording.info.default_rate and describe_backlog(recording):
+        return "The default rate had built up a queue, so this may only be late. Set a lower workload.rate."
     spans = saturated_spans(recording)
     if not overlapping_spans(spans, (time_ns - RECENT_SATURATION_NS, time_ns)):
         return None

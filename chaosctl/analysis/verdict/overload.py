@@ -1,17 +1,19 @@
 """Decides whether a run shows only that the system was *overloaded*: it got more work than it could do in time.
 
 Such a run cannot pass, because checks pass easily while little is served. Nor does the overload fail it, because every
-system has a limit. A threshold can.
+system has a limit. A threshold can, but only if the file has chosen the load: our default rate must not decide it.
 
 The queue of a simulated node is recorded (`history/overloads.py`). The run may overload it on purpose, and can still
 pass if the system recovers while clients send.
 
 Of a service, chaosctl sees only the answers, so it recognizes an overload by those that are late without any fault.
 Queues take time to grow, so the short window of `steady_state.py` may not show that. Here all *calm* times count:
-before the first fault, and in a stepwise run from each recovery to the next fault.
+before the first fault, and in a stepwise run from each recovery to the next fault. At the default rate, the same
+holds for every subject, because a disk, a link or a lock may be its limit, and their queues are not recorded.
 """
 
-from statistics import mean
+from itertools import product
+from statistics import correlation, linear_regression, mean
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
@@ -21,8 +23,9 @@ from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
-from chaosctl.support.units import END_OF_TIME, NS_PER_S, round_rate
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, round_rate
 
 MIN_CALLS = 10
 """With fewer operations in the calm times, their shares show nothing."""
@@ -33,6 +36,15 @@ MIN_AVAILABILITY = 0.5
 MAX_LATE_SHARE = 0.2
 """If more operations than this get no answer in time, the service is overloaded."""
 
+MAX_CONFLICT_SHARE = 0.1
+"""If more operations than this wait in vain for a lock, the rate is too high for so few rows."""
+
+MIN_QUEUE = 5
+"""It takes more operations than this to tell a queue from chance."""
+
+MIN_GROWTH = 0.02
+"""A queue grows if each second adds this many seconds to the latency, as it does with 2 % too much work."""
+
 LOAD_SHARE = 0.4
 """A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
 
@@ -40,14 +52,14 @@ MIN_BUSY_SHARE = 0.5
 """A simulated node that drops messages while it is less busy than this lacks a longer queue, and not speed."""
 
 OVERLOADED = "overloaded"
-"""The cause of the verdict on a run that ended with an overloaded node."""
+"""The cause of the verdict on a run that shows only an overload."""
 
 
-def why_still_overloaded(recording: Recording) -> str | None:
-    """Return which simulated node had not recovered from an overload when the load ended, if any."""
+def why_overloaded(recording: Recording) -> str | None:
+    """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
     if not overloads or not overloads[0].is_lasting:
-        return None
+        return _why_default_rate_is_too_high(recording) if recording.info.default_rate else None
     advice = capacity_advice(recording)
     if recording.faults or "stages" in recording.info.load_keys:  # The cause of the overload may be over.
         advice += " To give it more time to recover, raise `grace`."
@@ -73,38 +85,78 @@ def describe_overloads(recording: Recording) -> str:
     return f"{text} Also overloaded: {', '.join(others)}." if others else text
 
 
-# Services.
+# Overloads that only the answers show.
 
 
-def why_service_was_overloaded(recording: Recording) -> str | None:
-    """Return why a service did not serve its workload in the calm times, if it did not."""
+def _why_default_rate_is_too_high(recording: Recording) -> str | None:
+    if overload := describe_overloads(recording):  # Even one that has ended, because nobody caused it on purpose.
+        return f"{overload} {capacity_advice(recording)}"
+    if backlog := describe_backlog(recording):
+        return f"{backlog} {_rate_advice(recording)}"
+    calls = _calm_calls(recording)
+    conflicts = len(calls) - len(without_lock_conflicts(recording, calls))
+    if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calls)):
+        return f"Without any fault, {conflicts} of {len(calls)} operations got no lock. {_rate_advice(recording)}"
+    # If nothing was answered, no rate is low enough, and other gaps say more.
+    return why_not_served_when_calm(recording) if any(call.is_answered for call in calls) else None
+
+
+def describe_backlog(recording: Recording) -> str:
+    """Return a sentence if operations piled up, or "". A fault may come before the first of them has timed out."""
+    calls, fastest_ns = workload_calls(recording), _fastest_ns(recording)
+    _, fault_ns = _calm_spans(recording)[0]
+    early = [call for call in calls if call.due_ns < fault_ns and call.invoked.f in fastest_ns]
+    lost = [call for call in early if not call.is_in_time and fault_ns < call.ended_ns]
+    stuck_count = sum(fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f] for call in lost)
+    if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)):
+        return f"When the first fault began, {stuck_count} of {len(early)} operations were already overdue."
+
+    # A crash empties a queue, so the time before the first fault also counts by itself.
+    for f, end_ns in product(fastest_ns, (END_OF_TIME, fault_ns)):
+        served = [call for call in calls if call.invoked.f == f and call.outcome == "ok" and call.ended_ns < end_ns]
+        if _is_slowing_down(served):
+            return f'The latency of "{f}" grew steadily, up to {served[-1].latency_ns / NS_PER_MS:.0f} ms.'
+    return ""
+
+
+def why_not_served_when_calm(recording: Recording) -> str | None:
+    """Return why a service, or any subject at the default rate, did not serve its load in the calm times, if so."""
     info = recording.info
-    if info.sees_messages or info.is_lossy or info.is_scripted:
+    if (info.sees_messages and not info.default_rate) or info.is_lossy or info.is_scripted:
         return None
-    spans = _calm_spans(recording)
-    calls = [
-        call
-        for call in workload_calls(recording)
-        if any(start <= call.due_ns and call.ended_ns < end for start, end in spans)
-    ]
-
+    calls = _calm_calls(recording)
     if len(calls) >= MIN_CALLS:
         unserved = [call for call in calls if not call.is_in_time]
         summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
-        late_count = sum(call.error == "net-timeout" or call.is_answered for call in unserved)
+        late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
         if late_count > MAX_LATE_SHARE * len(calls):
             return f"{summary} in time. {_rate_advice(recording)}"
-        if _best_availability(calls) < MIN_AVAILABILITY:
+        # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
+        if not info.sees_messages and _best_availability(calls) < MIN_AVAILABILITY:
             failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
             return f"{summary} ({error_text(failure)}). Remove the cause. {_rate_advice(recording)}"
 
-    _, first_fault_ns = spans[0]
-    for iteration in events_of(
-        recording, IterationFailed
-    ):  # Under load, clients run iterations of the user's scenario.
+    _, first_fault_ns = _calm_spans(recording)[0]
+    # Under load, clients run iterations of the user's scenario.
+    for iteration in events_of(recording, IterationFailed):
         if iteration.time < first_fault_ns:
             return f"Under load, the scenario failed without any fault ({iteration.why}). {_rate_advice(recording)}"
     return None
+
+
+def _is_slowing_down(calls: list[Call]) -> bool:
+    """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
+    times_ns, waits_ns = [call.due_ns for call in calls], [call.latency_ns for call in calls]
+    if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= 2 * min(waits_ns):
+        return False
+    # One jump correlates by at most 0.87. A few latencies may rise by chance, so they must be closer to the line.
+    is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - len(calls) / 200)
+    return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
+
+
+def _calm_calls(recording: Recording) -> list[Call]:
+    calls, spans = workload_calls(recording), _calm_spans(recording)
+    return [call for call in calls if any(start <= call.due_ns and call.ended_ns < end for start, end in spans)]
 
 
 def _calm_spans(recording: Recording) -> list[Span]:
@@ -123,22 +175,29 @@ def _best_availability(calls: list[Call]) -> float:
     return max(mean(int(call.is_in_time) for call in calls if call.node == node) for node in nodes)
 
 
+def _fastest_ns(recording: Recording) -> dict[str, int]:
+    """Return the latency of the fastest answer to each kind of operation that got one."""
+    fastest_ns: dict[str, int] = {}
+    for call in calls_of(recording):
+        if call.is_answered:
+            latency_ns = call.elapsed_ns - call.last.waited  # The rows of the warm-up were moved to time 0.
+            fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
+    return fastest_ns
+
+
 def _rate_advice(recording: Recording) -> str:
     """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
-    answered = [call for call in calls_of(recording) if call.is_answered]
-    if recording.info.is_closed_loop or "stages" in recording.info.load_keys:
+    info, fastest_ns = recording.info, _fastest_ns(recording)
+    if info.is_closed_loop or "stages" in info.load_keys:
         return f"Reduce {load_key(recording)}."
-    if not answered:
+    if not fastest_ns:
         return timeout_advice(recording)
 
-    fastest_ns: dict[str, int] = {}  # By kind of operation.
-    for call in answered:
-        latency_ns = call.elapsed_ns - call.last.waited  # The rows of the warm-up were moved to time 0.
-        fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
     servable_per_s = LOAD_SHARE * NS_PER_S / max(mean(fastest_ns.values()), 1)
-    sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(recording.info.end_ns, 1)
+    sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(info.end_ns, 1)
     requests_per_s = min(servable_per_s, sent_per_s / 2)
 
     # With a scenario, the rate counts its iterations, and each of them sends several requests.
     requests_per_iteration = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
-    return f"Set workload.rate = {round_rate(requests_per_s / max(requests_per_iteration, 1)):g}."
+    default = f"The rate of {info.default_rate:g}/s was chaosctl's default. " if info.default_rate else ""
+    return f"{default}Set workload.rate = {round_rate(requests_per_s / max(requests_per_iteration, 1)):g}."

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.metrics.outages import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
-from chaosctl.analysis.verdict.overload import describe_overloads, why_service_was_overloaded
+from chaosctl.analysis.verdict.overload import describe_overloads, why_not_served_when_calm
 from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -55,7 +55,7 @@ class _Window(NamedTuple):
 
 def why_not_steady(recording: Recording) -> list[str]:
     """Return each reason why the system did not work without faults; none if it did."""
-    if overload := why_service_was_overloaded(recording):  # It may not show in so short a window.
+    if overload := why_not_served_when_calm(recording):  # It may not show in so short a window.
         return [overload]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:

@@ -78,7 +78,8 @@ class Reduction:
     """
 
     def __init__(self, experiment: Experiment, fails: Callable[[Experiment], bool]) -> None:
-        self.smallest = experiment
+        # Write a default rate out, so that it can be lowered, and does not rise when the network becomes faster.
+        self.smallest = _with_value(experiment, ("workload", "rate"), rate) if (rate := experiment.rate) else experiment
         self.removed: dict[str, list[str]] = {}
         self.lowered: dict[str, ValueChange] = {}
         self._fails = fails

@@ -77,7 +77,7 @@ def scripted_proposals(experiment: Experiment) -> Iterator[tuple[Experiment, Rec
     no_load = {key: WorkloadTable.model_fields[key].get_default() for key in GENERATED_LOAD_KEYS}
     # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
     for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
-        # With an empty script and no rate, clients would send as fast as they can.
+        # An empty script would mean a generated load.
         if steps := experiment.workload.script or script_of(plan, recording, duration_s):
             workload = experiment.workload.model_copy(update={"script": steps, **no_load})
             yield experiment.model_copy(update={"workload": workload, "duration": duration_s}), recording

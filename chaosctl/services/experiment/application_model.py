@@ -112,6 +112,7 @@ class ApplicationExperiment(ServiceExperiment):
 
     subject_name = "application"
     noun = "an application with a scenario or effects"
+    default_rate = None  # The warm-up chooses one.
 
     workload: ApplicationLoad = ApplicationLoad.model_construct()
     expect: ApplicationExpect = ApplicationExpect.model_construct()

@@ -119,8 +119,8 @@ def test_the_keys_of_the_load_survive_the_saved_experiment():
     [
         ("single", 'stages = [{ duration = "1s", rate = 5 }]', "stages", "needs `rate`"),
         ("single", 'rate = 1, stages = [{ duration = "5s", rate = 5 }]', "stages", "take 5s, but the workload runs"),
-        ("single", 'arrivals = "poisson"', "arrivals", "needs `rate`"),
-        ("single", "retries = 1", "retries", "needs `rate`"),
+        ("single", 'arrivals = "poisson", clients = 3', "arrivals", "needs `rate`"),
+        ("single", "retries = 1, clients = 3", "retries", "needs `rate`"),
         ("single", 'rate = 1, backoff = "1s"', "backoff", "needs `retries`"),
         ("single", "rate = 1, retries = 1, options = { reads = 0.0 }", "retries", "sends none"),
         ("leader-workers", "rate = 1, retries = 1", "retries", "sends none"),
