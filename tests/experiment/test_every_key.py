@@ -210,6 +210,7 @@ EFFECTS = [
         ),
         given=(SPLIT, THRESHOLD),
     ),
+    *effects("expect.thresholds[0].fault=partition", given=(SPLIT, THRESHOLD.replace("latency-p50", "downtime"))),
     *effects("expect.thresholds[0].region=eu", given=(REGIONS, THRESHOLD)),
     *effects(
         "expect.thresholds[0].type=lock-timeout",

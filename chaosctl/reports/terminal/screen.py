@@ -176,7 +176,10 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int, longer_command: 
     yield _Section(not_tried_priority, _sentence_versions(story.not_tried, width, MAX_NOTE_ROWS))
     yield _Section(_Priority.CAVEATS, _sentence_versions(problems, width, MAX_NOTE_ROWS))
     if story.metrics:
-        yield _Section(_Priority.MINOR, [""])
+        # An outline brings its own empty line, and the steps that led to a failure may need every row.
+        yield _Section(
+            _Priority.MINOR if outline or is_explained else _Priority.METRICS, [""], unless=_Priority.OUTLINE
+        )
         yield _Section(_Priority.METRICS, [highlights_table(story, width)])
     if story.unserved:
         priority = _Priority.MINOR if is_explained or story.unserved.is_minor else _Priority.METRICS
@@ -205,7 +208,7 @@ def _outline_versions(outline: Outline, description: str, symbols: Symbols, widt
     openings += [[""], []]
     for opening in openings:
         for lines in outline.shortened(Need.STEP if opening else Need.ESSENTIAL, SCREEN_ROWS):
-            yield Group(*opening, outline_block(outline, lines, symbols, width))
+            yield Group(*opening, outline_block(outline, lines, symbols, width), *([""] if "" in opening else []))
 
 
 def _unmet_baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
