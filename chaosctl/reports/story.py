@@ -258,7 +258,8 @@ def _missed_value(threshold: ThresholdResult, unit: str) -> str:
     """Return the value of a missed threshold, in words that cannot seem to meet it after rounding."""
     if threshold.value is None:
         return "no value"
-    rounded = format_rounded(threshold.value, unit)
+    value = min([threshold.value, *threshold.bounds]) if threshold.is_lower_bound else threshold.value
+    rounded = format_rounded(value, unit)
     for bound in (threshold.min, threshold.max):
         if bound is not None and format_rounded(bound, unit) == rounded:
             return f"{'more' if threshold.value > bound else 'less'} than {format_bound(bound, unit)}"

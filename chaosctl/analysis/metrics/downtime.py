@@ -6,14 +6,14 @@ from typing import ClassVar
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, PhaseName, Phases
+from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans, total_length_ns
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import FAULT
-from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.analysis.metrics.outages import IDLE_INTERVALS, STRAY_CHANCE, Gap, notable_outages, outages_of
 from chaosctl.support.units import NS_PER_S
 
 
@@ -45,6 +45,10 @@ class Downtime:
             if gaps := outages_of(observed.recording).select(selection, fault):
                 longest = downtime_of(gaps, observed.phases, selection.phase)
                 samples = len(by_slice.get(selection, ()))
+                if selection.f:  # The gaps are those of all kinds, but a rare kind could overlook a longer outage.
+                    spans = observed.phases.spans(FAULTS if selection.side else selection.phase)
+                    unseen_s = min(1, IDLE_INTERVALS / samples) * total_length_ns(spans) / NS_PER_S
+                    longest.extra["bounds"][1] = max(longest.upper_bound, unseen_s)
                 values.append(
                     MeasuredValue(longest.value, samples, **selection._asdict(), fault=fault, extra=longest.extra)
                 )
@@ -106,8 +110,11 @@ def recoveries_of(recording: Recording) -> list[Gap]:
 
     of_homes = [gap for home in sorted(outages.homes) for gap in outages.of_clients(frozenset([home])) if gap.missed]
     gaps = [gap for gap in outages.of_system + of_homes if not gap.missed or any(map(was_served_before, gap.missed))]
+    before = [sample.call for sample in demand.by_slice.get(Slice(BEFORE), ())]
+    usual_share = sum(not call.is_in_time and was_served_before(call) for call in before) / max(1, len(before))
     for period in degraded_periods(recording):
-        if unserved := list(filter(was_served_before, period.unserved)):
+        unserved = list(filter(was_served_before, period.unserved))
+        if len(unserved) > (2 * usual_share + STRAY_CHANCE) * period.due_count:  # Clearly worse than before.
             span = period.start_ns, period.end_ns
             last_ns = min(period.end_ns - 1, max(period.start_ns, unserved[-1].due_ns))
             gaps.append(Gap(span, (period.start_ns, last_ns), *span, unserved))

@@ -108,7 +108,7 @@ def describe_backlog(recording: Recording) -> str:
     early = [call for call in calls if call.due_ns < fault_ns and call.invoked.f in fastest_ns]
     lost = [call for call in early if not call.is_in_time and fault_ns < call.ended_ns]
     stuck_count = sum(fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f] for call in lost)
-    if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)):
+    if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)) and not recording.info.is_lossy:
         return f"When the first fault began, {stuck_count} of {len(early)} operations were already overdue."
 
     # A crash empties a queue, so the time before the first fault also counts by itself.

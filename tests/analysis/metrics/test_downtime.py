@@ -144,3 +144,38 @@ def test_each_fault_has_a_value_and_our_own_stop_of_a_majority_stands_apart(has_
         run.event(end_ms + 700, "runner", "step_ended", role="runner", fault=name, has_recovered=True)
     assert downtime(run).value == close_to(overall_s)
     assert [judged(run, fault=name, max=1).result for name in ("one", "two")] == ["pass", "fail"]
+
+
+def test_a_later_fault_does_not_cut_an_outage_short():
+    run = modelled(between(1000, 2000)).fault(1000, 1100, name="first").fault(1200, 1300, name="second")
+    assert run.value("downtime", fault="first") == close_to(1)
+
+
+def test_a_node_stays_cut_off_when_its_partition_changes_shape():
+    run = modelled(between(1000, 4000, lambda _f, node, _key: node == "n1"))
+    run.fault(1000, 2500, "partition", groups=[["n1"], ["n2", "n3"]])
+    run.fault(2500, 4000, "partition", groups=[["n1"], ["n2"], ["n3"]])
+    assert run.value("downtime", side="minority") == close_to(3)
+
+
+def test_the_outages_of_a_recurring_fault_do_not_explain_each_other():
+    run = modelled(lambda at_ms, *_: 1000 <= at_ms < 4000 and at_ms % 200 < 150)
+    for at_ms in range(1000, 4000, 200):
+        run.fault(at_ms, at_ms + 150)
+    assert downtime(run).extra["outages"] == 15
+
+
+def test_a_time_in_which_nobody_asked_is_no_proven_downtime():
+    run = RunBuilder().fault(800, 1100).fault(3900, 4200)
+    for at_ms in [*range(0, 1000, 20), *range(4000, 6000, 20)]:
+        run.call(at_ms, 2, "fail" if 800 <= at_ms < 4200 else "ok")
+    assert judged(run, max=1).result == "unknown"
+
+
+def test_frequent_reads_prove_nothing_about_a_rare_kind():
+    run = modelled(between(0, 0))
+    assert [judged(run, f=f, max=0.3).result for f in ("read", "cas")] == ["pass", "unknown"]
+
+
+def test_failures_that_were_as_frequent_before_are_no_proven_recovery_time():
+    assert modelled(between(100, 6000, lambda _f, _node, key: key == 0)).metric("recovery-time").bounds[0] == 0
