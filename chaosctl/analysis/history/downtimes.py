@@ -1,4 +1,4 @@
-"""When each node was down and which nodes lost data, from the runner's events.
+"""When each node was down or paused, and which nodes lost data, from the runner's events.
 
 Checks use this to see why a node could not answer, and reports to draw it. The runner, which starts and kills the
 nodes, records three events that make one `NodeDowntime`:
@@ -14,8 +14,9 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import Phases, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.spans import Span, subtract_spans
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -55,6 +56,20 @@ def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
         if any(downtime.died_ns <= time_ns < downtime.ready_ns for downtime in downtimes):
             nodes.add(node)
     return nodes
+
+
+def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
+    """Return when a node could run, within a span in which it was up.
+
+    A pause holds only the process that it finds, so a restart frees the node even while the fault goes on.
+    """
+    starts_ns = [downtime.started_ns for downtime in downtimes_of(recording).get(node, ())]
+    pauses = [
+        (fault.start_ns, min(fault.end_ns, fault.row.resume_ns, *(ns for ns in starts_ns if ns > fault.start_ns)))
+        for fault in fault_periods(recording, END_OF_TIME)
+        if fault.row.fault.stops_node_as == "paused" and node in fault.row.targets
+    ]
+    return subtract_spans(span, pauses)
 
 
 def nodes_with_disk_loss(recording: Recording) -> set[str]:

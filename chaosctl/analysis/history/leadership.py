@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.downtimes import unpaused_spans
 from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
@@ -140,19 +141,18 @@ def polling_precision_ns(recording: Recording) -> int:
     return max(map(_within_ns, node_events(recording, recording.info.leader_event or "")), default=0)
 
 
-def overlaps_of(recording: Recording, *, with_silent: bool = False) -> list[Overlap]:
+def overlaps_of(recording: Recording, *, with_silent: bool = False, only_running: bool = False) -> list[Overlap]:
     """Return when several nodes led, from time 0 on. `with_silent` assumes that a leader who stops answering leads.
 
-    A polled node does not lead while it is paused, and an overlap does not count if the polling alone can explain it:
-    after a clean handover, the new leader may well be asked before the old one.
+    A polled node does not lead while it is paused, and with `only_running` no node does. An overlap does not count if
+    the polling alone can explain it: after a clean handover, the new leader may well be asked before the old one.
     """
     end_ns = end_of_run_ns(recording)
     terms = terms_of(recording)
     if not with_silent:
         terms = [replace(term, end_ns=known_until_ns(recording, term)) for term in terms]
-    if polling_precision_ns(recording):
-        pauses = [fault for fault in fault_periods(recording, end_ns) if fault.row.fault.stops_node_as == "paused"]
-        terms = [part for term in terms for part in _without_pauses(term, pauses)]
+    if only_running or polling_precision_ns(recording):
+        terms = [part for term in terms for part in _without_pauses(recording, term)]
 
     lateness_ns = {row.time: _within_ns(row) for row in node_events(recording, recording.info.stepped_down_event or "")}
     counts = leader_counts_between(terms, 0, end_ns)
@@ -201,16 +201,10 @@ def _within_ns(row: EventRow) -> int:
     return within_ns if isinstance(within_ns, int) else 0
 
 
-def _without_pauses(term: LeaderTerm, pauses: list[FaultPeriod]) -> Iterator[LeaderTerm]:
+def _without_pauses(recording: Recording, term: LeaderTerm) -> Iterator[LeaderTerm]:
     """Yield the parts of a term in which its node was running."""
-    start_ns = term.start_ns
-    for pause in pauses:
-        if term.node in pause.row.targets and pause.start_ns < term.end_ns:
-            if start_ns < pause.start_ns:
-                yield replace(term, start_ns=start_ns, end_ns=pause.start_ns)
-            start_ns = max(start_ns, min(pause.end_ns, pause.row.resume_ns))
-    if start_ns < term.end_ns:
-        yield replace(term, start_ns=start_ns)
+    for start_ns, end_ns in unpaused_spans(recording, term.node, (term.start_ns, term.end_ns)):
+        yield replace(term, start_ns=start_ns, end_ns=end_ns)
 
 
 def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderChange]:

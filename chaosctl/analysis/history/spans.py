@@ -7,6 +7,7 @@ intersect_spans         [--)   [-)
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from operator import itemgetter
 
 Span = tuple[int, int]
@@ -30,6 +31,12 @@ def intersect_spans(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]
     """Return the sorted intersection of two lists of disjoint spans."""
     sorted_others = sorted(others)
     return sorted(part for span in spans for part in clip_span(span, sorted_others))
+
+
+def subtract_spans(span: Span, holes: Iterable[Span]) -> list[Span]:
+    """Return the parts of a span that lie in none of the holes, in order."""
+    edges = [span[0], *chain.from_iterable(clip_span(span, merge_spans(holes))), span[1]]
+    return [(start_ns, end_ns) for start_ns, end_ns in zip(edges[::2], edges[1::2], strict=True) if start_ns < end_ns]
 
 
 def clip_span(span: Span, within: Sequence[Span]) -> list[Span]:

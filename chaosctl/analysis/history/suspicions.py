@@ -18,8 +18,7 @@ from chaosctl.analysis.history.downtimes import downtimes_of
 from chaosctl.analysis.history.event_types.consensus import Suspected, SuspicionChange, Trusted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span, intersect_spans
-from chaosctl.support.units import END_OF_TIME
+from chaosctl.analysis.history.spans import Span, intersect_spans, subtract_spans
 
 
 class Watch(msgspec.Struct, frozen=True):
@@ -28,7 +27,7 @@ class Watch(msgspec.Struct, frozen=True):
     monitor: str
     watched: str
     watching: list[Span]
-    """When the monitor was running."""
+    """When the monitor was up, even if it was paused."""
     suspecting: list[Span]
     """When the monitor suspected the watched node."""
     running: list[Span]
@@ -84,10 +83,8 @@ def _suspicion_spans(changes: list[SuspicionChange], start_ns: int, end_ns: int)
 
 def _uptime_spans(recording: Recording, node: str) -> list[Span]:
     """Return the spans between a node's downtimes, within the run."""
-    downtimes = downtimes_of(recording).get(node, [])
-    starts = [0, *(downtime.ready_ns for downtime in downtimes)]
-    ends = [*(downtime.died_ns for downtime in downtimes), END_OF_TIME]
-    return intersect_spans(list(zip(starts, ends, strict=True)), [(0, recording.info.end_ns)])
+    downtimes = [(downtime.died_ns, downtime.ready_ns) for downtime in downtimes_of(recording).get(node, [])]
+    return subtract_spans((0, recording.info.end_ns), downtimes)
 
 
 def _downtime_spans(recording: Recording, node: str) -> list[Span]:

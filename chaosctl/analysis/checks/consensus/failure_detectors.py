@@ -10,13 +10,15 @@ A `Watch` is one monitor with one node that it watches. With a grace period of 1
     n2 is back at 5 s, and n1 still suspects it at the end     violates `eventual-accuracy`
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun
+from chaosctl.analysis.history.downtimes import unpaused_spans
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.spans import Span, intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import Watch, watches_of
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
@@ -28,7 +30,8 @@ from chaosctl.support.units import NS_PER_S
 class StrongCompleteness:
     """Every running monitor suspects a crashed node within the grace period.
 
-    For a restarted monitor, the grace period begins when it starts.
+    For a restarted monitor, the grace period begins when it starts. The time for which a monitor is paused does not
+    count, because it takes no step in which it could suspect a node.
     """
 
     timing = Timing.TRUE_TIMES
@@ -41,18 +44,17 @@ class StrongCompleteness:
         # An experiment may set a shorter grace period than the detector's own timeouts need. A correct detector must
         # not fail for that, so it gets at least the recovery time that its pattern declares.
         allowed_ns = round(max(recording.info.grace, recording.info.recovery) * NS_PER_S)
-        crashes = _long_crashes(watches, allowed_ns)
+        crashes = list(_long_crashes(recording, watches, allowed_ns))
 
         inconclusive = None
         for crash in crashes:
-            required = (crash.due_ns, crash.until_ns)
-            detected = intersect_spans(crash.watch.suspecting, [required])
-            if detected == [required]:
+            detected = intersect_spans(crash.watch.suspecting, crash.required)
+            if detected == crash.required:
                 continue
 
             # On a busy machine, the monitor may have waited for a processor. If those waits can explain all the time
             # that it missed, the result is unknown, unless another crash shows a definite violation.
-            missed_ns = crash.until_ns - crash.due_ns - total_length_ns(detected)
+            missed_ns = total_length_ns(crash.required) - total_length_ns(detected)
             machine_delay_ns = time_lost_ns(recording, crash.down_ns, crash.until_ns)
             violation = _report_undetected_crash(crash)
             if missed_ns >= machine_delay_ns:
@@ -61,7 +63,7 @@ class StrongCompleteness:
 
         why = f"Every node that stayed down for {allowed_ns / NS_PER_S:g} s was suspected by all running nodes."
         if not crashes:
-            why = "No node stayed down for so long that it had to be suspected."
+            why = "No node stayed down for so long that a running monitor had to suspect it."
         return inconclusive or passed(why, pairs=len(watches), crashes=len(crashes))
 
 
@@ -89,29 +91,32 @@ class EventualAccuracy:
 
 
 class _Crash(NamedTuple):
-    """The watched node was down from `down_ns` to `until_ns`, while its monitor was running."""
+    """The watched node was down from `down_ns` to `until_ns`, while its monitor was up."""
 
     watch: Watch
     down_ns: int
-    due_ns: int
-    """From this time on, the monitor must suspect the node."""
     until_ns: int
+    required: list[Span]
+    """When the monitor must suspect the node."""
 
 
-def _long_crashes(watches: list[Watch], allowed_ns: int) -> list[_Crash]:
-    """Return the crashes that last longer than a monitor may take to notice them."""
-    crashes = []
+def _long_crashes(recording: Recording, watches: list[Watch], allowed_ns: int) -> Iterator[_Crash]:
+    """Yield the crashes during which a monitor ran for longer than it may take to notice them."""
     for watch in watches:
-        for down_ns, until_ns in intersect_spans(watch.down, watch.watching):
-            due_ns = down_ns + allowed_ns
-            if due_ns < until_ns:
-                crashes.append(_Crash(watch, down_ns, due_ns, until_ns))
-    return crashes
+        for down in intersect_spans(watch.down, watch.watching):
+            # The times between pauses add up. If each pause began the wait anew, short ones would excuse any monitor.
+            required, left_ns = [], allowed_ns
+            for start_ns, end_ns in unpaused_spans(recording, watch.monitor, down):
+                if start_ns + left_ns < end_ns:
+                    required.append((start_ns + left_ns, end_ns))
+                left_ns = max(0, left_ns - (end_ns - start_ns))
+            if required:
+                yield _Crash(watch, *down, required)
 
 
 def _report_undetected_crash(crash: _Crash) -> CheckResult:
     watch = crash.watch
-    when = f"from {crash.due_ns / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
+    when = f"from {crash.required[0][0] / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
     why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
     text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
     return violated(why, timed_evidence(text, crash.down_ns))

@@ -100,7 +100,7 @@ class LeaderStepsDown:
         if not timeout_ns:
             return not_applicable(recording, "This check is only for services.")
 
-        overlaps = overlaps_of(recording)
+        overlaps = overlaps_of(recording, only_running=True)  # A paused node cannot step down.
         faults = fault_periods(recording, end_of_run_ns(recording))
         for overlap in overlaps:
             since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])

@@ -7,6 +7,8 @@ one (Chandra and Toueg, 1996). Times are in ms.
 import pytest
 
 from chaosctl.analysis.checks import load_check
+from chaosctl.support.units import NS_PER_MS
+from tests.analysis.fault_rows import fault_row
 from tests.analysis.metrics.run_builder import RunBuilder
 
 CRASH_MS = 2000
@@ -78,3 +80,25 @@ def test_running_node_is_trusted_at_the_end(events, verdict):
 @pytest.mark.parametrize("check", ["strong-completeness", "eventual-accuracy"])
 def test_unknown_without_monitors(check):
     assert judge(check, monitored_run(placement={"voter": ("n1",)})) == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("node", "pauses_ms", "events", "verdict"),
+    [
+        pytest.param("n1", [(1900, 6500)], [], "pass", id="paused throughout"),
+        pytest.param("n1", [(2400, 5000)], [(5500, "n1", "suspected")], "pass", id="in time after the pause"),
+        pytest.param("n1", [(2400, 5000)], [(5700, "n1", "suspected")], "fail", id="too late after the pause"),
+        pytest.param("n1", [(1900, 4000), (3000, 5500)], [], "pass", id="pauses overlap"),
+        pytest.param("n1", [(at, at + 10) for at in range(2000, 6000, 500)], [], "fail", id="many short pauses"),
+        pytest.param("n1", [(1900, 6500)], N1_RESTARTS, "fail", id="a restart ends the pause"),
+        pytest.param("n1", [(2500, 6500)], N1_RESTARTS, "fail", id="the pause found no process"),
+        pytest.param("n3", [(2500, 6500)], [], "fail", id="another monitor is paused"),
+    ],
+)
+def test_only_the_time_in_which_a_monitor_runs_counts(node, pauses_ms, events, verdict):
+    run = monitored_run(*sorted([*events, *N2_CRASHES, *N3_NOTICES]))
+    for number, times_ms in enumerate(pauses_ms):
+        pause = {"occurrence": number, "name": "pause", "kind": "pause", "targets": [node]}
+        for phase, time_ms in zip(("applied", "healed"), times_ms, strict=True):
+            run.recording.faults.append(fault_row(time=time_ms * NS_PER_MS, phase=phase, **pause))
+    assert judge("strong-completeness", run) == verdict

@@ -120,3 +120,11 @@ def test_a_leader_that_hangs_does_not_lead_in_the_end():
 @pytest.mark.parametrize("check", ["election-safety", "terms-grow"])
 def test_checks_of_terms_have_no_result_without_terms(check):
     assert polled(f"@2000 n2 {LEADS}", 3000).check(check).result == "unknown"
+
+
+@pytest.mark.parametrize(("paused", "verdict"), [("n1", "pass"), ("n3", "fail")])
+def test_a_leader_that_reports_its_own_terms_need_not_step_down_while_it_is_paused(paused, verdict):
+    events = "@0 n1 became_leader term=1; @2000 n2 became_leader term=2; @7100 n1 stepped_down term=1"
+    info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "recovery_timeout_ns": 4000 * MS}
+    run = RecordingBuilder(events, 3, **info).fault(1000, 7000, kind="pause", targets=[paused])
+    assert run.check("leader-steps-down").result == verdict
