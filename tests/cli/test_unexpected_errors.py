@@ -17,6 +17,7 @@ import trio
 
 from chaosctl import __main__ as entry_point
 from chaosctl import cli
+from chaosctl.analysis.history.files.folder import LOG_FILES
 from chaosctl.node.messages import RUNNER
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ExitCode, RunError
@@ -150,6 +151,26 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
         code, _, stderr = chaosctl(command, run)
         assert code == ExitCode.BAD_INPUT, command
         assert file in stderr
+
+
+@pytest.mark.parametrize("name", LOG_FILES)
+def test_a_run_that_has_lost_rows_is_shown_but_not_judged(name, chaosctl, tmp_path):
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
+    pause = 'faults=[{ kind = "pause", target = "n1", at = "10ms", duration = "10ms" }]'
+    chaosctl("run", "--simulate", tmp_path / "ask.toml", "--set", pause, "--results", tmp_path)
+    (run,) = tmp_path.glob(RUN_FOLDERS)
+    lines = read_log(run / name).splitlines(keepends=True)
+    assert chaosctl("check", run)[0] == ExitCode.PASSED
+
+    write_log(run / name, b"".join(lines[:-1]))
+
+    for path in (run, run / "history.jsonl"):
+        code, _, stderr = chaosctl("check", path)
+        assert code == ExitCode.BAD_INPUT
+        assert f"{name} has {len(lines) - 1:,} row" in stderr
+    assert f"{name} has" in chaosctl("report", run)[1]
+    (run / name).unlink()
+    assert chaosctl("check", run)[0] == ExitCode.BAD_INPUT
 
 
 @pytest.mark.parametrize(("event", "fields"), [("exited", {"bug": 1}), ("machine_busy", {})])

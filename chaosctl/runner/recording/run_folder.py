@@ -78,16 +78,16 @@ class RunFolder:
             raise cannot_write(path, error) from error
         if plan.origin is not None:
             write_origin(path, plan.origin)
-        run_folder.write_status(RunStatus())
+        run_folder.write_status(RunStatus(), row_counts={})
         return run_folder
 
     @property
     def is_simulated(self) -> bool:
         return self.runtime == "simulation"
 
-    def write_status(self, status: RunStatus) -> None:
+    def write_status(self, status: RunStatus, row_counts: dict[str, int]) -> None:
         """Write run.json and the stderr of simulated nodes."""
-        layout.write_json(self.path / layout.RUN_FILE, self._run_json(status))
+        layout.write_json(self.path / layout.RUN_FILE, self._run_json(status) | {"rows": row_counts})
         for node, text in status.stderr.items():
             self._stderr_log(node).write_text(text, encoding="utf-8")
 
@@ -105,7 +105,7 @@ class RunFolder:
         except ChaosctlError as error:
             with suppress(RunError):  # If the disk is full, the first error already says so.
                 recorder.close()
-                self.write_status(status)
+                self.write_status(status, recorder.row_counts())
             if not isinstance(error, RunError):
                 raise
             lines = [str(error)]

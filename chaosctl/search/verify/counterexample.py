@@ -139,7 +139,8 @@ def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> 
         recording = run.play(steps)
         recorder.close()
         write_json(folder.path / STEPS_FILE, run.steps)
-        folder.write_status(RunStatus(recording.info.load_end_ns, recording.info.end_ns, complete=True))
+        status = RunStatus(recording.info.load_end_ns, recording.info.end_ns, complete=True)
+        folder.write_status(status, recorder.row_counts())
         verdict = decide.judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
         folder.write_findings(RunMetrics(), verdict)
     return folder.path, verdict

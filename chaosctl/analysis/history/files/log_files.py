@@ -91,7 +91,7 @@ class GrowingLog(Generic[Row]):
 def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
     """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
 
-    A truncated last line is skipped. Use `is_torn` to detect it.
+    A truncated last line is skipped. Use `count_rows` to detect it.
     """
     decode = msgspec.json.Decoder(row_type, dec_hook=decode_fault).decode
     for number, line in enumerate(read_lines(path), 1):
@@ -116,7 +116,7 @@ def read_operations(path: Path) -> Iterator[Operation]:
 def read_lines(path: Path) -> Iterator[bytes]:
     """Yield the lines of a log with their line ends, or none if it does not exist. Raises BadInput if it is damaged.
 
-    A truncated log is read as far as it goes. Use `is_torn` to detect it.
+    A truncated log is read as far as it goes. Use `count_rows` to detect it.
     """
     partial_line = bytearray()
     with suppress(EOFError):  # The log ends inside a gzip member.
@@ -132,18 +132,15 @@ def read_lines(path: Path) -> Iterator[bytes]:
         yield bytes(partial_line)
 
 
-def is_torn(path: Path) -> bool:
-    """Return whether a log ends in the middle of a write."""
-    is_inside_line = False
+def count_rows(path: Path) -> int | None:
+    """Return the number of rows in a log, or None if it ends in the middle of a write or cannot be read."""
+    count, chunk = 0, b"\n"
     try:
         for chunk in _read_chunks(path):
-            is_inside_line = not chunk.endswith(b"\n")
-    except EOFError:
-        return True
-    except BadInput:
-        # Other damage is left to `read_lines`. Raising it here would stop even a report that never reads this log.
-        return False
-    return is_inside_line
+            count += chunk.count(b"\n")
+    except (EOFError, BadInput):  # Raising it would stop even a report that never reads this log.
+        return None
+    return count if chunk.endswith(b"\n") else None
 
 
 def _read_chunks(path: Path) -> Iterator[bytes]:

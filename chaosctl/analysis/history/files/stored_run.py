@@ -1,7 +1,8 @@
 """Reads a run folder back into a `StoredRun`, for reports and the commands `check` and `replay`.
 
 `folder.py` describes the files. The folder may belong to a run that was killed, so a missing verdict or a truncated
-log is no error: the recording is marked as incomplete. Any other damage raises BadInput.
+log is no error: the recording is marked as incomplete. Any other damage raises BadInput. A log that was cut after
+its run can still be shown, but not judged: see `require_whole_logs`.
 """
 
 from collections.abc import Collection, Iterable
@@ -33,7 +34,7 @@ from chaosctl.analysis.history.files.folder import (
     safe_join,
     validate_json,
 )
-from chaosctl.analysis.history.files.log_files import StoredRows, is_torn, read_operations, read_rows
+from chaosctl.analysis.history.files.log_files import StoredRows, count_rows, read_operations, read_rows
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.files.search_documents import BaselineComparison, Step
 from chaosctl.analysis.history.recording import Recording, RunInfo
@@ -43,6 +44,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 
 T = TypeVar("T")
 
@@ -104,7 +106,9 @@ def read_run(folder: Path) -> StoredRun:
     info = validate_json(folder / RUN_FILE, metadata["declared"], RunInfo)
     recording = read_recording(folder, info)
     _validate_runner_events(folder / EVENTS_FILE, recording.events)
-    recording.notes = _interruption_notes(folder, has_finished=bool(metadata.get("complete")))
+    recording.notes = _damaged_logs(folder, metadata)
+    if not metadata.get("complete"):
+        recording.notes.append("The run did not finish. The report shows what was recorded.")
     recording.complete = not recording.notes
     recording.is_interrupted = bool(metadata.get("interrupted")) and not metadata.get("complete")
 
@@ -118,6 +122,16 @@ def read_run(folder: Path) -> StoredRun:
         experiment=_read_experiment(folder / EXPERIMENT_FILE),
         baseline=_read_optional(folder / BASELINE_FILE, BaselineComparison),
     )
+
+
+def require_whole_logs(folder: Path) -> None:
+    """Raise BadInput if the logs of a run are not as it left them. A folder without a run has none.
+
+    Not even a failure would be certain, because a lost row may be the write or the fault that explains it.
+    """
+    metadata = read_json(folder / RUN_FILE)
+    if isinstance(metadata, dict) and "declared" in metadata and (damage := _damaged_logs(folder, metadata)):
+        raise BadInput(f"{folder}: {' '.join(damage)} Copy the whole run again, or repeat it.")
 
 
 def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
@@ -189,12 +203,17 @@ def _validate_runner_events(file: Path, events: Iterable[EventRow]) -> None:
                 raise invalid_file_error(file, f"invalid {error}", line=line) from error
 
 
-def _interruption_notes(folder: Path, *, has_finished: bool) -> list[str]:
-    """Return a sentence for each sign that a run was interrupted."""
-    notes = [f"The last line of {name} is incomplete." for name in LOG_FILES if is_torn(folder / name)]
-    if not has_finished:
-        notes.append("The run did not finish. The report shows what was recorded.")
-    return notes
+def _damaged_logs(folder: Path, metadata: dict[str, Any]) -> list[str]:
+    """Return a sentence for each log that differs from its count in run.json. A killed run has left no counts."""
+    written = validate_json(folder / RUN_FILE, metadata.get("rows", {}), dict[str, int])
+    sentences = []
+    for name in LOG_FILES if written or metadata.get("complete") else ():
+        count = count_rows(safe_join(folder, name))
+        if count is None:
+            sentences.append(f"{name} is cut off or damaged.")
+        elif count != written.get(name, count):
+            sentences.append(f"{name} has {count:,} {plural(count, 'row')}, but the run wrote {written[name]:,}.")
+    return sentences
 
 
 def _read_experiment(path: Path) -> StoredExperiment:

@@ -12,7 +12,7 @@ import pytest
 
 from chaosctl.analysis.history.events import ROWS_PER_BLOCK, node_events, was_emitted
 from chaosctl.analysis.history.files.folder import MESSAGES_FILE
-from chaosctl.analysis.history.files.log_files import is_torn
+from chaosctl.analysis.history.files.log_files import count_rows
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.stored_run import read_recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
@@ -55,7 +55,7 @@ def test_a_log_cut_inside_a_write_is_torn_and_keeps_earlier_rows(recorder, tmp_p
     for length in range(first_member_bytes + 2, len(content)):  # A member is recognised by its first two bytes.
         path.write_bytes(content[:length])
         assert read_message_ids(tmp_path) in ([1], [1, 2])
-        assert is_torn(path)
+        assert count_rows(path) is None
 
 
 def test_a_decompression_bomb_is_rejected(tmp_path):

@@ -11,7 +11,7 @@ import pytest
 from chaosctl.analysis.history.files import folder
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.run_lookup import find_runs
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import read_run, require_whole_logs
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.support.errors import BadInput
 from tests.analysis.checks.recording_builder import make_run_info
@@ -30,7 +30,7 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
     recorder.message(MessageRow(time=1, id=1, status="dropped", why="cut"))
     recorder.close()
     content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(RUN_INFO)} | overrides
-    folder.write_json(path / "run.json", content)
+    folder.write_json(path / "run.json", {"rows": recorder.row_counts()} | content)
     return path
 
 
@@ -76,7 +76,7 @@ def test_a_truncated_line_marks_the_run_incomplete(run):
     recording = read_run(run).recording
     assert len(recording.operations) == 2
     assert not recording.complete
-    assert recording.notes == ["The last line of history.jsonl is incomplete."]
+    assert recording.notes == ["history.jsonl is cut off or damaged."]
 
 
 def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
@@ -90,7 +90,13 @@ def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
 
         complete_lines = truncated.count(b"\n")
         assert len(recording.operations) in {complete_lines, complete_lines + 1}  # A row may lack only its newline.
-        assert recording.complete == (length == 0 or truncated.endswith(b"\n"))
+        assert not recording.complete
+
+
+def test_a_killed_run_may_end_inside_a_row(tmp_path):
+    run = write_run(tmp_path, complete=False, rows={})
+    (run / "history.jsonl").write_text("{")
+    require_whole_logs(run)
 
 
 def test_an_interrupted_run_is_marked(tmp_path):
