@@ -475,3 +475,34 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
 
     check(files[0])  # Imports count once.
     assert measure_peak_bytes(*files) < 2 * measure_peak_bytes(files[0])
+
+
+# Times that contradict the order of the rows.
+
+
+def with_times(history, times):
+    rows = zip(history.splitlines(), times, strict=True)
+    return "".join(f"{row.removesuffix('}')} :time {time}}}\n" for row, time in rows)
+
+
+@pytest.mark.parametrize(
+    ("history", "times", "code"),
+    [
+        pytest.param(STALE_READ, (20, 30, 10, 40), UNKNOWN, id="only the order fails"),
+        pytest.param(CURRENT_READ, (30, 40, 10, 20), UNKNOWN, id="only the times fail"),
+        pytest.param(CURRENT_READ, (20, 30, 10, 40), PASS, id="both pass"),
+        pytest.param(STALE_READ.replace("nil", "7"), (20, 30, 10, 40), FAIL, id="both fail"),
+        pytest.param(CURRENT_READ, (10, 20, 40, 30), UNKNOWN, id="an end before its start"),
+        pytest.param(CURRENT_READ, (30, 40, 10, "nil"), UNKNOWN, id="a missing time"),
+    ],
+)
+def test_a_verdict_must_hold_in_the_order_of_the_rows_and_in_that_of_their_times(check, history, times, code):
+    result = check(with_times(history, times))
+    assert result.code == code
+    assert "The times contradict the order of the rows" in result.output
+
+
+def test_equal_times_and_those_of_the_nemesis_contradict_nothing(check):
+    result = check(with_times(STALE_READ + "{:process :nemesis :type :info :f :start}", (10, 20, 20, 30, 5)))
+    assert result.code == FAIL
+    assert "contradict" not in result.output

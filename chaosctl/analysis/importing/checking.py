@@ -8,6 +8,7 @@ the options that might explain it.
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +25,7 @@ from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HIST
 from chaosctl.analysis.importing.formats import import_history
 from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
 from chaosctl.analysis.verdict.decide import judge_check
-from chaosctl.analysis.verdict.result import CheckResult, Verdict
+from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.support.errors import BadInput
 
@@ -55,10 +56,14 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
 
     imported = import_history(path)
     history = prepare_history(path, imported, options)
-    if options.checks:
-        results = {name: _run_check(name, history) for name in options.checks}
-    else:
-        results = _run_default_checks(history)
+    results = {name: _run_check(name, history) for name in options.checks} or _run_default_checks(history)
+    if imported.by_time:
+        recording = replace(imported.recording, operations=imported.by_time)
+        by_time = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
+        results = {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
+    elif imported.by_time is not None:
+        why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
+        results = dict.fromkeys(results, untested(why))
 
     return CheckedHistory(
         path=str(path),
@@ -92,6 +97,16 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     if fallback and not any(check.result == Verdict.PASS for check in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results
+
+
+def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
+    """Return a result only if both orders give it, because we cannot know whether the rows or the clocks are wrong."""
+    if by_rows.result is by_time.result:
+        return by_rows
+    return untested(
+        f'The order of the rows gives "{by_rows.result}", but that of their times gives "{by_time.result}". '
+        "If the times are right, sort the rows by them and remove any indexes. Otherwise remove the times."
+    )
 
 
 def _can_check_transfers(recording: Recording) -> bool:

@@ -29,7 +29,15 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
 from chaosctl.analysis.importing.edn_lines import NumberedEntry, entries_by_line
-from chaosctl.analysis.importing.history_builder import ROW_TYPES, RawRow, build_history, excerpt, quote
+from chaosctl.analysis.importing.history_builder import (
+    ROW_TYPES,
+    RawRow,
+    build_history,
+    excerpt,
+    first_row_out_of_time,
+    operations_by_time,
+    quote,
+)
 from chaosctl.faults.row import FaultRow
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
@@ -55,6 +63,8 @@ class ImportedHistory:
     """False if the file has no times, so that only the order of rows means something."""
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the import had to assume."""
+    by_time: list[Operation] | None = None
+    """Only if the times contradict the order of the rows: the result of `operations_by_time`."""
 
 
 def import_history(path: Path) -> ImportedHistory:
@@ -114,7 +124,13 @@ def _import_rows(format_name: str, file: "_HistoryFile", parsed: Iterable[RawRow
     recording = Recording(imported_run_info(file.path, built.operations), built.operations, faults=built.faults)
     is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(built.operations)
     initial = "" if is_porcupine else None
-    return ImportedHistory(format_name, recording, initial=initial, has_times=built.has_times, notes=built.notes)
+    imported = ImportedHistory(format_name, recording, initial=initial, has_times=built.has_times, notes=built.notes)
+    if early := first_row_out_of_time(rows):
+        imported.by_time = operations_by_time(rows)
+        imported.notes.append(
+            f"The times contradict the order of the rows, first in line {early.line}. A verdict must hold in both."
+        )
+    return imported
 
 
 def _is_porcupine_store(operations: list[Operation]) -> bool:

@@ -13,6 +13,7 @@ import json
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
@@ -90,6 +91,25 @@ def build_history(rows: list[RawRow], add_error: AddError) -> BuiltHistory:
     for row in rows:
         builder.add_row(row)
     return BuiltHistory(builder.operations, builder.nemesis.faults, builder.has_times, notes)
+
+
+def first_row_out_of_time(rows: list[RawRow]) -> RawRow | None:
+    """Return the first row of a client that has an earlier time than the one above it."""
+    timed = (row for row in rows if row.process != NEMESIS and _is_valid_time(row.time))
+    return next((row for above, row in pairwise(timed) if row.time < above.time), None)
+
+
+def operations_by_time(rows: list[RawRow]) -> list[Operation]:
+    """Return the operations in the order of their times, or none if the times give no valid history.
+
+    That is so if a row has no time, or an operation ends before it begins. Rows with equal times keep their order.
+    """
+    rows = [replace(row, index=None) for row in rows if row.process != NEMESIS]
+    if not all(_is_valid_time(row.time) for row in rows):
+        return []
+    errors: list[str] = []
+    built = build_history(sorted(rows, key=lambda row: row.time), lambda _line, error: errors.append(error))
+    return [] if errors else built.operations
 
 
 class _Builder:
@@ -183,7 +203,7 @@ class _Builder:
         return operation
 
     def _time_ns(self, row: RawRow) -> int:
-        """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
+        """Return the row's time in nanoseconds. Times never decrease, so they agree with the order of the rows."""
         if not self.has_times:
             return len(self.operations) * ROW_INTERVAL_NS
         previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
