@@ -81,7 +81,7 @@ class VerifyTable(Table):
     """How many syncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
     operations: int | None = Field(None, ge=0)
     """How many operations clients send, in any order. They come from the start of `workload.script`, or from the
-    workload if the file has no script. Default: the whole script. Without one, at most 3, or 2 if you set a bound."""
+    workload if the file has no script. Default: the whole script. Without one, at most 3: two writes and a read."""
     lost: list[str] = []
     """Types of messages that never reach another node, such as heartbeats. This makes the search smaller."""
     reductions: bool = True

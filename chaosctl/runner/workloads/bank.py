@@ -52,7 +52,6 @@ class AuditedWorkload(Workload):
     """Base class with the audits. A subclass adds one kind of transaction, whose result is its value."""
 
     idempotent = frozenset({"audit"})
-    verified_operations = 1
 
     @property
     def audited_nodes(self) -> tuple[str, ...]:
@@ -64,8 +63,12 @@ class AuditedWorkload(Workload):
         return Invocation("audit", node=random.choice(holders) if holders else None)
 
     def with_audits(self, *transactions: Invocation) -> list[Invocation]:
-        """Return a small script of these transactions, followed by audits of up to three nodes."""
-        return self.spread(*transactions, *(Invocation("audit", node=node) for node in self.audited_nodes[:3]))
+        """Return a small script of two transactions, audits of up to three nodes, and the other transactions."""
+        audits = (Invocation("audit", node=node) for node in self.audited_nodes[:3])
+        return self.spread(*transactions[:2], *audits, *transactions[2:])
+
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        return [name for field, name in (invocation.value or {}).items() if field not in ("amount", "price")]
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f != "audit":

@@ -44,6 +44,7 @@ class Consensus(Workload):
     Options = FinalReadOptions
     operations = ("propose", "learn")
     idempotent = frozenset({"learn"})
+    verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
 
     def __post_init__(self) -> None:
         self._learners = self.placement.get("learner", self.nodes)

@@ -129,6 +129,9 @@ class Kafka(Workload):
         poll = Invocation("poll", {"0": 0})
         return self.spread(Invocation("send", ["0", 1]), poll, Invocation("send", ["0", 2]), poll)
 
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        return invocation.value[:1] if invocation.f == "send" else []
+
     def scripted(self, f: str, value: Any) -> Invocation:
         if f == "send" and not (isinstance(value, list) and len(value) == 2):
             raise ValueError('send takes a key and a message: ["1", 7]')

@@ -63,6 +63,7 @@ class KeyValue(Workload):
     options: KeyValueOptions
     operations = ("read", "write", "cas")
     refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
+    key_field = 0
     idempotent = frozenset({"read"})
     swarm: ClassVar = {
         "workload.options.keys": [1, 2, 5],
@@ -147,11 +148,11 @@ class KeyValue(Workload):
         return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
     def small_script(self) -> list[Invocation]:
-        """Return operations on one key. Two reads of one write can already show a value that goes back."""
+        """Return operations on one key. The fourth is a second read, which can show a value that goes back."""
         read = Invocation("read", [0, None])
         first, second, third = (Invocation("write", [0, value]) for value in (1, 2, 3))
         rivals = (Invocation("cas", [0, [1, value]]) for value in (4, 5))
-        return self.spread(first, read, read, read, second, read, third, *rivals)
+        return self.spread(first, read, second, read, read, read, third, *rivals)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""

@@ -51,6 +51,7 @@ class Mergeable(Workload):
     Options = MergeableOptions
     options: MergeableOptions
     operations: ClassVar[tuple[str, ...]]
+    key_field = 0
     idempotent = frozenset({"read"})
 
     def scripted(self, f: str, value: Any) -> Invocation:

@@ -59,7 +59,7 @@ class Queue(Workload):
 
     def small_script(self) -> list[Invocation]:
         dequeue = Invocation("dequeue")
-        return self.spread(Invocation("enqueue", 1), dequeue, dequeue, Invocation("enqueue", 2), dequeue)
+        return self.spread(Invocation("enqueue", 1), dequeue, Invocation("enqueue", 2), dequeue, dequeue)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an enqueue of the value, or a dequeue, which takes none."""

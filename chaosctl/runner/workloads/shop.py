@@ -61,6 +61,7 @@ class Shop(Workload):
     operations = ("browse", "order", "track", *FINAL_READ_ROLES)
     refusals: ClassVar[Refusals] = {"order": BUSINESS_REFUSAL}
     exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
+    key_field = "item"
     idempotent = frozenset({"browse", "track", *FINAL_READ_ROLES})
 
     def __post_init__(self) -> None:

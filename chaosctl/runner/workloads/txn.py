@@ -75,6 +75,9 @@ class _Transactions(Workload):
         )
         return self.spread(*(Invocation("txn", parts) for parts in transactions))
 
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        return [key for f, key, _ in invocation.value if f == self.write_name]
+
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transaction of `[["r", KEY], ["append" or "w", KEY, VALUE], ...]`."""
         parts = [self._parse_micro_operation(part) for part in value] if isinstance(value, list) else []

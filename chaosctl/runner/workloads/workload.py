@@ -12,7 +12,7 @@ The *load* is the operations that `next` chooses. It ends with the grace period,
 """
 
 from dataclasses import dataclass
-from itertools import cycle
+from itertools import chain, cycle, zip_longest
 from random import Random
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -44,7 +44,8 @@ MAX_QUOTED_CHARS = 60
 """How much of a malformed reply the history quotes."""
 
 SMALL_SCRIPT_LENGTH = 6
-"""How many operations `Workload.small_script` draws."""
+SMALL_SCRIPT_DRAWS = 50
+"""`Workload.small_script` chooses from so many operations, because writes or reads may be rare."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""
@@ -148,7 +149,9 @@ class Workload:
 
     swarm: ClassVar[dict[str, list[Any]]] = {}
     """Values that `sweep --swarm` tries for its options, as in `Pattern.swarm`."""
-    verified_operations: ClassVar[int] = 2
+    key_field: ClassVar[int | str | None] = None
+    """Where the value of a write names its object, such as 0 for `[key, value]`. None if there is only one object."""
+    verified_operations: ClassVar[int] = 3
     """How many operations of `small_script` are verified if `[verify]` names bounds, but not `operations`."""
 
     def __post_init__(self) -> None:
@@ -186,13 +189,23 @@ class Workload:
     def small_script(self) -> list[Invocation]:
         """Return a few conflicting operations for the model checker, each with its node.
 
-        An exhaustive search finishes only the first few, so the most useful come first. Each has a client of its own
-        and must be legal at any time, because the model checker sends any of them in any order.
+        An exhaustive search finishes only the first few, so it begins with two writes that conflict and a read. The
+        read stands between them if two writes alone would give the checks nothing to compare. Each operation has a
+        client of its own and must be legal at any time, because the model checker sends any of them in any order.
         """
         random = Random(0)
         fresh = type(self)(self.options, self.nodes, self.placement)  # `next` changes the state of a workload.
-        drawn = (fresh.next(client, random) for client in range(SMALL_SCRIPT_LENGTH))
-        return self.spread(*(operation for operation in drawn if operation is not None))
+        drawn = [each for client in range(SMALL_SCRIPT_DRAWS) if (each := fresh.next(client, random))]
+        first_written = next(filter(None, map(self.objects_written, drawn)), None)
+        writes = [each for each in drawn if self.objects_written(each) == first_written]
+        reads = [each for each in drawn if not self.objects_written(each)]
+        return self.spread(*filter(None, chain(*zip_longest(writes, reads))))[:SMALL_SCRIPT_LENGTH]
+
+    def objects_written(self, invocation: Invocation) -> list[Any]:
+        """Return the keys that an operation may change. Two writes conflict if they share one."""
+        if invocation.f in self.idempotent:
+            return []
+        return [None if self.key_field is None else invocation.value[self.key_field]]
 
     def spread(self, *operations: Invocation) -> list[Invocation]:
         """Return the operations that the options allow. Those without a node go to the nodes in turn."""

@@ -25,7 +25,7 @@ from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.queue import Queue, QueueOptions
 from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
-from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
+from chaosctl.runner.workloads.workload import Invocation, Options, Outcome, Workload
 from chaosctl.support import registry
 from tests.conftest import plan_of, text_of
 
@@ -327,6 +327,27 @@ def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     assert len(script) <= 10
     assert [operation.node for operation in script[:2]] == ["n1", "n2"]
     assert all(each.node in NODES and each.f in workload.operations and workload.request(each) for each in script)
+
+
+class RareWrites(KeyValue):
+    """Draws its script, as a user's workload does."""
+
+    small_script = Workload.small_script
+
+    def next(self, client, _random):
+        return Invocation("write" if client % 8 == 7 else "read", [client % 3, client])
+
+
+@pytest.mark.parametrize("kind", [*sorted(WORKLOADS.keys() - {"application", "none"}), "drawn"])
+def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
+    workload_type = RareWrites if kind == "drawn" else registry.load(WORKLOADS[kind])
+    workload = workload_type(workload_type.Options(), NODES, {})
+    written = [workload.objects_written(each) for each in workload.small_script()[: workload.verified_operations]]
+    if set(workload.operations) - workload.idempotent:
+        first, second, *_ = filter(None, written)
+        assert set(first) & set(second)
+        if workload.idempotent and kind not in ("consensus", "tasks"):  # Their writes return what a read would.
+            assert [] in written
 
 
 @pytest.mark.parametrize("share", [0, 0.2])

@@ -38,7 +38,7 @@ def test_the_correct_pattern_has_no_violation(pattern):
 
 @pytest.mark.conformance
 def test_a_no_of_a_prepared_participant_during_a_slow_sync_is_no_violation():
-    bounds = "verify={ timers = 1, duplicates = 1, slow_syncs = 1 }"
+    bounds = "verify={ operations = 1, timers = 1, duplicates = 1, slow_syncs = 1 }"
     assert verify_shipped("two-phase-commit/verify", bounds)["verdict"] == "pass"
 
 
