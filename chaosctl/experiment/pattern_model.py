@@ -64,9 +64,9 @@ MAX_VERIFY_BOUND = 100
 class VerifyTable(Table):
     """How many timers, crashes, duplicates and slow syncs `chaosctl verify` allows in one run, on all nodes together.
 
-    If the table names none of these four bounds, they grow until `--time` is over, while the swarm runs beside the
-    search. If it names some, the others are 0, and the verdict is `unknown` unless the search finishes them. Loss,
-    delay and reordering of messages have no bound, except that `network.ordered` rules out reordering.
+    A pass needs at least one of these four bounds. The others are then 0, and the search must finish them. If the table
+    names none, they grow until `--time` is over, beside the swarm, and the verdict is `fail` or `unknown`. Loss, delay
+    and reordering of messages have no bound, except that `network.ordered` rules out reordering.
     """
 
     timers: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)

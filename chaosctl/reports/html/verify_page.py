@@ -38,6 +38,8 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
         headings, *bounds = verify_text.bounds_table(document)
         yield Table("Finished bounds", headings, bounds, kind="numbers")
         yield Table("What they cover", (), list(verify_text.coverage_rows(document)))
+    if table := document.get("table"):
+        yield Table("Next", (), [("For a pass", verify_text.TABLE_ADVICE)], commands=[table])
     if swarm := document["swarm"]:
         yield failures_table(swarm, failed_runs(swarm, folder))
         yield Table("Commands for the failed seeds", (), list(verify_text.seed_commands(swarm).items()))

@@ -1,7 +1,7 @@
 """The result of `chaosctl verify` as text: the steps of a violation, or else how far the search has looked.
 
     ✓ PASS  commit  (as expected)
-      No violation within these bounds.
+      No violation within these bounds. But they allow no two writes that conflict.
       Tested: two-phase-commit, 5,120 states, 2.1 s
 
       operations  timers  crashes  duplicates  slow syncs  states
@@ -22,6 +22,9 @@ from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
 
 BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow syncs", "states")
+"""One for each field of `FinishedBounds`, in their order."""
+
+TABLE_ADVICE = "If these finished bounds are enough for you, make them the [verify] table of the file:"
 LABEL_COLUMNS = 14
 
 
@@ -39,6 +42,8 @@ def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
     if swarm := document["swarm"]:
         lines += ["", _wrapped("", swarm_line(swarm), width), *sweep_text.seed_lines(swarm, width)]
         lines += _command_lines(seed_commands(swarm))
+    if table := document.get("table"):
+        lines += ["", _wrapped("", TABLE_ADVICE, width), "", *map(escape_controls, table.splitlines())]
     return "\n".join(lines)
 
 
@@ -93,8 +98,7 @@ def swarm_line(swarm: SweepDocument) -> str:
     if not swarm["seeds"]:
         return "No seed of the swarm has finished."
     counts = f"{swarm['failed']:,} of {swarm['seeds']:,} {plural(swarm['seeds'], 'seed')} of the swarm failed."
-    caveat = "" if swarm["failed"] else " Random runs add nothing to the bounds."
-    return f"{counts}{caveat} {sweep_text.faults_line(swarm)}"
+    return f"{counts} {sweep_text.faults_line(swarm)}"
 
 
 def seed_commands(swarm: SweepDocument) -> dict[str, str]:
@@ -113,13 +117,7 @@ def shows_bounds(document: VerifyDocument) -> bool:
 
 def bounds_table(document: VerifyDocument) -> list[list[str]]:
     """Return the headings, and a row for each of the finished bounds."""
-    table = [[*BOUNDS_HEADINGS, *(["change of leader"] if "has_leader_change" in document["finished"][0] else [])]]
-    for row in document["finished"]:
-        bounds = row["operations"], row["timers"], row["crashes"], row["duplicates"], row["slow_syncs"]
-        table.append([*map(str, bounds), f"{row['states']:,}"])
-        if "has_leader_change" in row:
-            table[-1].append("yes" if row["has_leader_change"] else "no")
-    return table
+    return [list(BOUNDS_HEADINGS), *([f"{count:,}" for count in row.values()] for row in document["finished"])]
 
 
 def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:

@@ -14,6 +14,9 @@
     counterexample.py   a violation, shortened and written as an ordinary run
     document.py         the verdict, and what it does not cover
 
+Only bounds that the file names can pass, as in TLC. Without them, this is a search for bugs whose bounds grow until the
+time is over. How far it gets then depends on the machine, so it ends in `fail` or `unknown`.
+
 This module lets the searches take turns. A turn of the exhaustive search is an amount of work and not of time, so a
 faster machine finds the same things in the same order. Only whether a seed fails first depends on the machine.
 """
@@ -36,7 +39,7 @@ from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinki
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
 from chaosctl.search.verify.invariants import SearchWithInvariants
 from chaosctl.search.verify.model import Model
-from chaosctl.search.verify.observations import LEADER_CHANGE, Judge
+from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
 from chaosctl.search.verify.seeds import Seeds
 from chaosctl.search.verify.walks import random_run
@@ -51,13 +54,13 @@ HEAD_START_ROUNDS = 100
 RANDOM_RUNS = 200
 
 MAX_EXHAUSTIVE_OPERATIONS = 3
-"""Of a workload's own script. Each number of operations has its own growing bounds, which share the time."""
+"""Of a workload's own script. These are two writes and a read.
+
+Each smaller number has growing bounds too, and a share of the time, because it gets to more timers and crashes.
+"""
 
 MAX_FRUITLESS_TIMERS = 6
-"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads.
-
-If they change no leader, that may need a crash.
-"""
+"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads."""
 
 AUDITS_PER_NODE = 10
 SEEDS_TO_CONFIRM = 30
@@ -80,8 +83,6 @@ class Finished(NamedTuple):
     bounds: Bounds
     states: int
     compared: frozenset[str]
-    has_leader_change: bool
-    """Whether two nodes became leader in one of its runs. It is known only if `Scope.needs_leader_change`."""
 
 
 class Verification:
@@ -171,9 +172,8 @@ class Verification:
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
         """Advance the exhaustive search and the seeds, until the exhaustive search has nothing more to do."""
         scope = self.scope
-        self._exhaustive_work.append(
-            self._grow(len(scope.requests) if scope.is_script_fixed else min(1, len(scope.requests)))
-        )
+        counts = range(1, min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS) + 1)
+        self._exhaustive_work += map(self._grow, [len(scope.requests)] if scope.is_script_fixed else counts or [0])
         if scope.plan.experiment.workload.script and not scope.has_named_bounds:
             self._exhaustive_work.append(self._try_random_runs())
         process = psutil.Process()
@@ -208,10 +208,8 @@ class Verification:
                 self._give_up(str(cause))
 
     def _grow(self, operations: int) -> Work[None]:
-        """Search with larger and larger bounds, and begin the same with one more operation."""
+        """Search with larger and larger bounds."""
         scope = self.scope
-        # A pass waits for the required operations, so they begin early. Further ones begin once a timer is finished.
-        before_next = Bounds() if operations < scope.required_operations else Bounds(timers=1)
         bounds: Bounds | None = Bounds()
         while bounds is not None:
             search = yield from self._search(operations, bounds)
@@ -219,25 +217,19 @@ class Verification:
                 self.model.audit(node, self._random)
                 yield
             self.model.shared_variables.require_unchanged()
-            has_leader_change = LEADER_CHANGE in search.passed
+            is_last = scope.has_named_bounds and bounds == scope.limits
+            if is_last and (self.model.draws_numbers or self.judge.message_readers):
+                # Before the bounds count as finished, or a slow machine would pass what these runs fail on a fast one.
+                yield from self._try_random_runs()
             if not search.violated:
-                compared = frozenset(search.passed - {LEADER_CHANGE})
-                self.finished[operations] = Finished(
-                    operations, bounds, search.state_count, compared, has_leader_change
-                )
-            if bounds == before_next and 0 < operations < min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS):
-                self._exhaustive_work.append(self._grow(operations + 1))
+                self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
             # If the protocol has not got far enough for any check, it waits for a timer, and faults would not help.
             needs_timer = scope.own_checks.isdisjoint(search.passed) and bounds.timers < scope.limits.timers
             if needs_timer and (operations, bounds) == (1, Bounds()) and not scope.is_script_fixed:
                 self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
             if needs_timer and bounds.timers == MAX_FRUITLESS_TIMERS and not scope.is_script_fixed:
                 return
-            if scope.needs_leader_change and operations == scope.required_operations and not has_leader_change:
-                needs_timer |= bounds.timers < MAX_FRUITLESS_TIMERS
             bounds = bounds._replace(timers=bounds.timers + 1) if needs_timer else bounds.grown(scope.limits)
-        if scope.has_named_bounds and (self.model.draws_numbers or self.judge.message_readers):
-            yield from self._try_random_runs()
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
         """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""

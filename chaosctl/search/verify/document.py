@@ -1,6 +1,6 @@
 """The verdict of `verify`, with all that a reader needs to know how far it holds."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
 
@@ -11,6 +11,7 @@ from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
 from chaosctl.analysis.history.files.search_documents import FinishedBounds, VerifyDocument, Violation
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.experiment.toml.dump import as_written, dump_tables
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.sweep import as_document, keep_failures
 from chaosctl.search.verify import Finished, Verification
@@ -45,10 +46,14 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     if seed and found and why_not_blamed(scope, found):
         found = None  # It proves no bug, and would read as if it explained the seed.
 
-    violation = None
+    violation, passing = None, None
     if found is None:
-        why_unknown = _why_seeds_forbid_a_pass(search) or _why_nothing_is_shown(search, compared)
+        doubt = _why_seeds_are_in_doubt(search) or _why_search_is_in_doubt(search)
+        passing = None if doubt or seed else _best_passing_bounds(scope, finished, compared)
+        why_unknown = doubt or _why_no_pass(search, passing, compared)
         verdict, why = Verdict.PASS, "No violation within these bounds."
+        if passing and (left_out := _left_out(scope, passing)):
+            why += f" But they allow {' and '.join(left_out)}."
         exit_code = exit_code_for(verdict, expected)
     else:
         folder, run_verdict = write_run(scope, found.seed, found.steps, results)
@@ -83,7 +88,8 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         is_interrupted=search.is_interrupted,
         is_memory_full=search.is_memory_full,
         counterexample=violation,
-        finished=[_as_row(each, scope) for each in finished],
+        finished=[_as_row(each) for each in finished],
+        table=_as_table(scope, passing) if passing and why_unknown else "",
         script=[_request_text(request) for request in scope.requests.values()],
         states=search.state_count,
         swarm=swarm,
@@ -99,14 +105,33 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     )
 
 
-def _as_row(finished: Finished, scope: Scope) -> FinishedBounds:
+def _as_row(finished: Finished) -> FinishedBounds:
     row = {"operations": finished.operations, **finished.bounds._asdict(), "states": finished.states}
-    if scope.needs_leader_change:
-        row["has_leader_change"] = finished.has_leader_change
     return cast("FinishedBounds", row)
 
 
-def _why_seeds_forbid_a_pass(search: Verification) -> str:
+def _as_table(scope: Scope, finished: Finished) -> str:
+    """Return the TOML that names these bounds, with the other keys that the file has in `[verify]`."""
+    # To name duplicates is to allow them between nodes too, which this search may not have tried.
+    bounds = finished.bounds if scope.may_duplicate(scope.nodes[0]) else finished.bounds._replace(duplicates=0)
+    return dump_tables({"verify": as_written(scope.table) | {"operations": finished.operations, **bounds._asdict()}})
+
+
+def _best_passing_bounds(scope: Scope, finished: list[Finished], compared: list[str]) -> Finished | None:
+    """Return the bounds that leave out the least, of those that pass if the file names them. None if none would."""
+    must_fail = set(scope.plan.experiment.expect.violates)
+    passing = [each for each in finished if scope.own_checks.intersection(compared, each.compared)]
+    passing = [each for each in passing if must_fail <= each.compared.intersection(compared)]
+    return min(passing, key=lambda each: (len(_left_out(scope, each)), -each.operations), default=None)
+
+
+def _left_out(scope: Scope, finished: Finished) -> list[str]:
+    """Return which of the two usual causes of bugs these bounds do not allow."""
+    left_out = [] if finished.bounds.crashes else ["no crash"]
+    return left_out if scope.has_conflict(finished.operations) else [*left_out, "no two writes that conflict"]
+
+
+def _why_seeds_are_in_doubt(search: Verification) -> str:
     """Return what a seed without a verdict may hide, or "". One that only tested nothing hides nothing."""
     if search.seeds is None:
         return ""
@@ -118,56 +143,48 @@ def _why_seeds_forbid_a_pass(search: Verification) -> str:
     return ""
 
 
-def _why_nothing_is_shown(search: Verification, compared: list[str]) -> str:  # noqa: PLR0911 - one for each reason.
-    """Return why a search without a violation is no pass, or "" if it is one."""
-    scope = search.scope
-    misfit = next((f"{name}: {why}" for name, why in search.judge.misfits.items()), "")
-    if search.doubt or misfit:
-        return search.doubt or misfit
-
-    limit = "--memory" if search.is_memory_full else "--time"
-    cause = "It was interrupted." if search.is_interrupted else f"Raise {limit}, or use fewer nodes or operations."
-    if suspected := ", ".join(sorted(search.suspected)):
+def _why_search_is_in_doubt(search: Verification) -> str:
+    """Return why the exhaustive search cannot say that its states had no bug, or ""."""
+    doubt = search.doubt or next((f"{name}: {why}" for name, why in search.judge.misfits.items()), "")
+    if not doubt and (suspected := ", ".join(sorted(search.suspected))):
+        cause = _what_ended(search)
         return f"The search found a run that seems to violate {suspected}, but ended before it could repeat it. {cause}"
+    return doubt
+
+
+def _why_no_pass(search: Verification, passing: Finished | None, compared: list[str]) -> str:
+    """Return how much was searched without finding a bug, and why that is no pass. Return "" if it is one."""
+    scope = search.scope
+    undecided = [name for name in scope.plan.experiment.expect.violates if name not in compared]
     if not search.finished:
-        return f"The search did not finish even the smallest bounds. {cause}"
-    if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
-        return f"The search did not finish the bounds in [verify]. {cause}"
-    if scope.own_checks.isdisjoint(search.judge.checks):
-        return (
+        why = f"The search did not finish even the smallest bounds. {_what_ended(search)}"
+    elif scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
+        why = f"The search did not finish the bounds in [verify]. {_what_ended(search)}"
+    elif scope.own_checks.isdisjoint(search.judge.checks):
+        why = (
             "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
             "Use `chaosctl sweep --swarm`."
         )
-    large_enough = [each for each in search.finished.values() if each.operations >= scope.required_operations]
-    large_enough = [each for each in large_enough if each.has_leader_change or not scope.needs_leader_change]
-    if not large_enough:
-        advice = f"Raise {limit}, use fewer nodes, or name the bounds that are enough for you in [verify]."
-        return f"{_why_too_small(scope, [*search.finished.values()])} {cause if search.is_interrupted else advice}"
+    elif undecided:
+        why = f"{undecided[0]} should fail, but it {_why_undecided(search, undecided[0])}."
+    elif passing is None:
+        advice = "Allow more time or more timers, or use `chaosctl sweep --swarm`."
+        why = f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
+    elif scope.has_named_bounds:
+        return ""
+    else:
+        why = "That is no pass, because the file names no bounds, and a longer search may still find a bug."
+    if search.finished and (left_out := _left_out(scope, passing or max(search.finished.values()))):
+        why += f" The best bounds that it has finished allow {' and '.join(left_out)}."
 
-    if not any(scope.own_checks.intersection(compared, each.compared) for each in large_enough):
-        advice = cause if search.is_interrupted else "Allow more time or more timers, or use `chaosctl sweep --swarm`."
-        return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
-    if search.is_interrupted and scope.plan.experiment.expect.verdict == "fail":
-        return f"The search has not found the expected violation yet. {cause}"
-    for name in scope.plan.experiment.expect.violates:
-        if name not in compared:
-            return f"{name} should fail, but it {_why_undecided(search, name)}."
-    return ""
+    counts = {"state": search.state_count} | ({"seed": len(search.seeds.sweep.results)} if search.seeds else {})
+    work = " and ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
+    return f"No bug was found in {work}. {why}"
 
 
-def _why_too_small(scope: Scope, finished: Sequence[Finished]) -> str:
-    """Return what a pass needs, and how far the search has come."""
-    count = scope.required_operations
-    needs = [f"{count} {plural(count, 'operation')}"] if count else []
-    needs += ["a change of leader"] if scope.needs_leader_change else []
-    largest = max(each for each in finished if each.operations <= count)
-    operations, timers = largest.operations, largest.bounds.timers
-    reached = f"{operations} {plural(operations, 'operation')} and {timers} {plural(timers, 'timer')}"
-    if scope.needs_leader_change and not largest.has_leader_change:
-        reached += ", with which the leader never changes"
-    return (
-        f"A pass needs bounds that could have shown a bug: {' and '.join(needs)}. The search finished only {reached}."
-    )
+def _what_ended(search: Verification) -> str:
+    limit = "--memory" if search.is_memory_full else "--time"
+    return "It was interrupted." if search.is_interrupted else f"Raise {limit}, or use fewer nodes or operations."
 
 
 def why_not_blamed(scope: Scope, found: JudgedRun) -> str:

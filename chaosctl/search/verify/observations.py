@@ -1,20 +1,19 @@
 """Turns what the nodes of a search did into a `Recording`, and holds that against the experiment's checks."""
 
 from functools import cache, cached_property, partial
-from typing import Any, ClassVar, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing, timing_of
-from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
-from chaosctl.analysis.history.events import EventName, names_read, node_events
+from chaosctl.analysis.history.events import EventName, names_read
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.decide import checks_of_prefix, run_check
-from chaosctl.analysis.verdict.result import CheckResult, Verdict, passed, untested
+from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
@@ -39,9 +38,6 @@ _RUNNER_EVENTS: dict[str, tuple[type[RunnerEvent], ...]] = {
 _decode_event = msgspec.json.Decoder(EventReport).decode
 
 CRASH = Crash()
-
-LEADER_CHANGE = "a change of leader"
-"""Stands among the passed checks of a run in which two different nodes have become leader."""
 
 
 class Observation(NamedTuple):
@@ -190,10 +186,8 @@ class Judge:
         """The checks that have read the message log, which only a run on live nodes has."""
         self.misfits: dict[str, str] = {}
         """Why a check could not read a recording, by its name."""
-        self._judged = self.checks | ({LEADER_CHANGE: _LeaderChange()} if scope.needs_leader_change else {})
         self.names_by_timing = {
-            timing: [name for name, check in self._judged.items() if timing_of(check) is timing]
-            for timing in self.reads
+            timing: [name for name, check in self.checks.items() if timing_of(check) is timing] for timing in self.reads
         }
 
     def judge(self, rows: Recording, *, has_messages: bool) -> Judgement:
@@ -206,7 +200,7 @@ class Judge:
         violated, compared = set(), set()
         for timing, names in self.names_by_timing.items():
             for name in names:
-                result = run_check(name, self._judged[name], recording, partial(self.misfits.setdefault, name))
+                result = run_check(name, self.checks[name], recording, partial(self.misfits.setdefault, name))
                 if "messages" in logs_read:
                     logs_read.remove("messages")
                     self.message_readers.add(name)
@@ -218,17 +212,6 @@ class Judge:
                     compared.add(name)
             self.reads[timing] = Reads(self.reads[timing].names | asked_for, self.reads[timing].logs | logs_read)
         return Judgement(frozenset(violated), frozenset(compared))
-
-
-class _LeaderChange:
-    """Passes if two different nodes have become leader. As a check, it makes the search keep the events it reads."""
-
-    needs: ClassVar[tuple[Need, ...]] = ()
-    timing = Timing.NO_ORDER
-
-    def judge(self, recording: Recording) -> CheckResult:
-        leaders = {claim.node for claim in node_events(recording, recording.info.leader_event or "")}
-        return passed("The leader changed.") if len(leaders) > 1 else untested("The leader did not change.")
 
 
 class _WatchedLog:

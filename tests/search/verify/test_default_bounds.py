@@ -1,4 +1,4 @@
-"""Without named bounds, a pass needs bounds that could have shown a bug, and the swarm runs beside the search."""
+"""Without named bounds, `verify` and its swarm only search for bugs, and offer finished bounds that pass."""
 
 import json
 import multiprocessing
@@ -7,16 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.reports.html.verify_page import verify_page
+from chaosctl.reports.searches import verify_text
+from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.document import conclude
-from chaosctl.search.verify.scope import Bounds
 from chaosctl.support.errors import ExitCode
 from tests.cli.test_documents import schema_errors
 from tests.cli.test_verify import run_chaosctl
 from tests.conftest import HANG_TIMEOUT_S
-from tests.search.verify.conftest import result_of, write_toy
+from tests.search.verify.conftest import result_of, work, write_toy
 
 IDS = """
 from chaosctl import Message, Pattern, Role
@@ -101,17 +103,15 @@ class Store(Role):
 STORE = Pattern(name="store", summary="Keeps", roles={{"store": Store}}, workloads=("{workload}",), checks=("{check}",))
 """
 
-TAKEOVER = """
-async def start(self):
-    if self.node_id == "n1":
-        self.emit("became_leader", term=1)
-    self.spawn(self.work)
+FAILS_AT_A_DUPLICATE = """
+count = 0
 
 async def work(self):
-    await self.sleep(1)
-    await self.sleep(1)
-    if self.node_id == "{successor}":
-        self.emit("became_leader", term=2)
+    await self.send("n1", Ping())
+
+async def on_ping(self, ping: Ping):
+    self.count += 1
+    assert self.count < 2
 """
 
 
@@ -137,29 +137,75 @@ def result_once(search, is_far_enough):
     return conclude(search, Path("results"))
 
 
-@pytest.mark.parametrize(("operations", "verdict"), [(1, "unknown"), (2, "pass")])
-def test_a_pass_needs_two_operations(operations, verdict):
+def has_finished(search, operations, **bounds):
+    found = search.finished.get(operations)
+    return found and all(getattr(found.bounds, name) >= bound for name, bound in bounds.items())
+
+
+def printed_table(result):
+    text = verify_text.render(result, UNICODE)
+    return text[text.index("\n[verify]\n") :]
+
+
+def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     search = search_of(ids_file())
 
-    result = result_once(search, lambda: operations in search.finished)
+    result = result_once(search, lambda: has_finished(search, 3, timers=1))
+    pasted = result_of(search_of(ids_file() + printed_table(result)))
 
-    assert result["verdict"] == verdict
-    if verdict == "unknown":
-        assert re.search(r"2 operations\. The search finished only 1 operation .*--time.*\[verify\]", result["why"])
+    assert (result["verdict"], result["exit_code"]) == ("unknown", ExitCode.UNKNOWN)
+    assert re.search(rf"No bug was found in {search.state_count} states\..*names no bounds.*no crash", result["why"])
+    assert result["table"] in verify_page(result, Path())
+    assert (pasted["verdict"], pasted["table"]) == ("pass", "")
+    assert pasted["finished"] == result["finished"][-1:]
 
 
 @pytest.mark.parametrize(
-    ("successor", "timers", "verdict"), [("n2", 1, "unknown"), ("n2", 2, "pass"), ("n1", 4, "unknown")]
+    ("tolerated", "keys"), [("duplicate", 'lost = ["ping"]'), ("duplicate-request", "reductions = false")]
 )
-def test_a_pass_needs_a_run_in_which_another_node_becomes_leader(successor, timers, verdict):
-    write_toy(TAKEOVER.format(successor=successor))
+def test_the_printed_table_allows_no_message_that_the_search_has_left_out(tolerated, keys):
+    write_toy(FAILS_AT_A_DUPLICATE, declared=f'tolerates=("delay", "pause", "{tolerated}")')
+    system = 'system = { pattern = "toy.py", nodes = 2 }\n'
+    search = search_of(f"{system}[verify]\noperations = 0\n{keys}")
+
+    table = printed_table(result_once(search, lambda: has_finished(search, 0, duplicates=1)))
+
+    assert keys in table
+    assert result_of(search_of(system + table))["verdict"] == "pass"
+    assert result_of(search_of(system + "verify.duplicates = 1"))["verdict"] == "fail"
+
+
+def test_bounds_within_which_nothing_was_compared_are_not_offered():
+    write_toy("async def start(self): pass")
     search = search_of('system = { pattern = "toy.py", nodes = 2 }\nverify.operations = 0')
+    assert result_once(search, lambda: search.finished)["table"] == ""
 
-    result = result_once(search, lambda: any(each.bounds == Bounds(timers) for each in search.finished.values()))
 
-    assert result["verdict"] == verdict
-    assert [each["has_leader_change"] for each in result["finished"]] == [verdict == "pass"]
-    assert ("change of leader" in result["why"]) == (verdict == "unknown")
+def test_named_bounds_do_not_pass_if_the_time_ends_during_their_random_runs():
+    write_toy(work("draw = self.random.random()\nawait self.sleep(1)\nassert not 0.9 < draw < 0.95"))
+    search = search_of('system = { pattern = "toy.py", nodes = 2 }\nverify.timers = 1')
+    assert result_once(search, lambda: has_finished(search, 0, timers=1))["verdict"] == "fail"
+
+
+def writes_and_a_read(second_key):
+    steps = ('f = "write"\nvalue = [0, 1]', f'f = "write"\nvalue = [{second_key}, 2]', 'f = "read"\nvalue = 0')
+    return "".join(f'[[workload.script]]\nat = "0s"\nnode = "n1"\n{step}\n' for step in steps)
+
+
+@pytest.mark.parametrize(
+    ("bounds", "script", "left_out"),
+    [
+        pytest.param("crashes = 1", "", "", marks=pytest.mark.thorough),
+        ("crashes = 0", "", "no crash."),
+        ("crashes = 1, operations = 2", "", "no two writes that conflict."),
+        ("timers = 0", writes_and_a_read(0), "no crash."),
+        ("timers = 0", writes_and_a_read(1), "no crash and no two writes that conflict."),
+    ],
+    ids=["both", "no crash", "one write", "one key", "two keys"],
+)
+def test_a_pass_begins_with_what_its_bounds_leave_out(bounds, script, left_out):
+    result = result_of(search_of(f'system = {{ pattern = "single", nodes = 1 }}\nverify = {{ {bounds} }}\n{script}'))
+    assert (result["verdict"], result["why"].partition("But they allow ")[2]) == ("pass", left_out)
 
 
 @pytest.mark.parametrize(("start", "verdict"), [([], "pass"), ([99], "fail")], ids=["correct", "invents"])
@@ -177,22 +223,18 @@ def test_checks_with_final_reads_decide_on_the_other_reads_and_say_so(workload, 
 
 
 @pytest.mark.parametrize(
-    ("seed_verdict", "is_suspected", "operations", "verdict"),
-    [
-        ("pass", False, 1, "unknown"),
-        ("unknown", False, 2, "pass"),
-        ("unknown", True, 2, "unknown"),
-        (RUN_ERROR_VERDICT, False, 2, "unknown"),
-    ],
+    ("seed_verdict", "is_suspected", "is_clean"),
+    [("pass", False, True), ("unknown", False, True), ("unknown", True, False), (RUN_ERROR_VERDICT, False, False)],
 )
-def test_seeds_never_make_a_pass_but_can_prevent_one(seed_verdict, is_suspected, operations, verdict):
+def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, is_suspected, is_clean):
     search = search_of(ids_file(), workers=2)
     seed = SeedResult(seed=7, verdict=seed_verdict, as_expected=False, why="Its reason.", is_suspected=is_suspected)
     search.seeds.sweep.add(7, seed)
 
-    result = result_once(search, lambda: operations in search.finished)
+    result = result_once(search, lambda: 2 in search.finished)
 
-    assert result["verdict"] == verdict
+    assert result["verdict"] == "unknown"
+    assert ("states and 1 seed." in result["why"]) == bool(result["table"]) == is_clean
     assert ("Its reason." in json.dumps(result["swarm"])) == (seed_verdict != "pass")
 
 

@@ -206,8 +206,6 @@ class FinishedBounds(TypedDict):
     duplicates: int
     slow_syncs: int
     states: int
-    has_leader_change: NotRequired[bool]
-    """Whether the leader changes in one of these runs. It is there only if a pass needs that."""
 
 
 class Violation(TypedDict):
@@ -238,11 +236,13 @@ class VerifyDocument(TypedDict):
     counterexample: Violation | None
     finished: list[FinishedBounds]
     """The largest bounds without a violation, for each number of operations. Those are the first ones of `script`."""
+    table: NotRequired[str]
+    """With the verdict `unknown`: a `[verify]` table with finished bounds, as TOML. Empty if none would pass."""
     script: list[str]
     states: int
     """Of all exhaustive searches, finished or not."""
     swarm: SweepDocument | None
-    """The seeds that ran beside the exhaustive search, unless the file names bounds. They add nothing to a pass."""
+    """The seeds that ran beside the exhaustive search, unless the file names bounds. They can only find bugs."""
     compared: list[str]
     """The checks that compared something within the finished bounds."""
     invariants: list[str]
