@@ -245,6 +245,8 @@ def test_python_gets_the_result_and_an_expected_failure_stays_expected():
     assert [request.name for request in result.requests if not request.left] == ["POST /pay/*", "POST /ship/*"]
     assert_each_trial_ran_once({"folder": result.folder})
     assert chaosctl("check").returncode == ExitCode.PASSED
+    Path("results/till/latest/messages.jsonl.gz").unlink()
+    assert "messages.jsonl.gz has 0 rows" in chaosctl("check").stderr
 
 
 def test_a_terminal_shows_the_wait_of_the_warm_up_and_then_the_suspects_and_the_time_left():
