@@ -155,8 +155,8 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
     assert both_serve > 0
     assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
-    request_timeout_s = 0.9 * 0.3
-    assert rows["outage, side of three nodes"][:2] == pytest.approx([request_timeout_s] * 2, abs=0.01)
+    election_s = 0.12 + 0.06  # `suspect` and `answer_timeout`.
+    assert all(election_s < outage_s < election_s + 0.06 for outage_s in rows["outage, side of three nodes"][:2])
 
 
 def test_the_timeout_is_most_of_every_election():
@@ -167,8 +167,8 @@ def test_the_timeout_is_most_of_every_election():
     assert min(takeovers_s) >= timeout_s - heartbeat_s
     assert max(takeovers_s) < 0.3
 
-    assert all(0.2 <= outage_s <= 0.25 for outage_s in rows["longest outage"])
-    assert max(rows["longest outage, lowest"]) < min(rows["longest outage, highest"])
+    assert all(0.2 <= outage_s <= 0.25 for outage_s in rows["downtime"])
+    assert max(rows["downtime, lowest"]) < min(rows["downtime, highest"])
 
     # The fault lasts 1 s. After the takeover, all clients are served.
     expected_percent = [100 * (1 - takeover_s) for takeover_s in takeovers_s]
@@ -183,7 +183,7 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
     cold_start_s = 0.2 + 60 * 0.0001
     expected_s = [restart_s, manual_s, automatic_s, manual_s + cold_start_s, automatic_s + cold_start_s]
     assert rows["time until the next leader"] == pytest.approx(expected_s, abs=0.06)
-    assert rows["longest outage"] == pytest.approx(expected_s, abs=0.09)
+    assert rows["downtime"] == pytest.approx(expected_s, abs=0.09)
 
     without_standby, *_ = rows["availability during the fault"]
     assert without_standby == 0
