@@ -33,7 +33,7 @@ votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both i
        votes, new: voter "<id>"
 
 6. Oracle (`oracle/`, whose first page goes through this step in detail). No correct way to end has one vote that
-   counts twice. So the trial violates an invariant, and becomes a *suspect* with this cause:
+   counts twice. The file says that `totals` matters, so the trial becomes a *suspect* with this cause:
 
        POST /votes/*, doubled: totals
 

@@ -11,7 +11,6 @@ from chaosctl.applications.records.trials import (
     Observation,
     Trial,
 )
-from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.relay import Reply
 
@@ -72,10 +71,7 @@ class Attempts:
         await self._client.wait_for_quiet()
         is_undecided = bool(await harness.branches.read())
         observation = await self.read()
-        first_attempt = FirstAttempt(
-            changes=None if is_undecided or observation.read_error else observation.changes,
-            written_after_fault=_written_after_fault(self._client.activity_since(self.since_ns)),
-        )
+        first_attempt = FirstAttempt(changes=None if is_undecided or observation.read_error else observation.changes)
         while self.may_retry and len(self.replies) <= MAX_RETRIES:  # A pool may hand out more dead connections.
             await self._client.clock.sleep((len(self.replies) - 1) * BACKOFF_NS)
             await self.retry(replace(trial, first_attempt=first_attempt))
@@ -97,8 +93,3 @@ class Attempts:
         self.may_retry = reference.has_failed(step.name, observation.answers[-1]) and not would_repeat_effect
         if self.may_retry and after:  # The work may be done despite the error.
             self.may_retry = not isinstance(next_step(replace(trial, observation=observation), reference), Done)
-
-
-def _written_after_fault(activity: list[LabelledMessage]) -> list[str]:
-    hit = next((position for position, message in enumerate(activity) if message.faults), len(activity))
-    return sorted({table for message in activity[hit + 1 :] for table in message.writes})

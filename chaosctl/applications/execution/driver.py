@@ -19,7 +19,7 @@ from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
-from chaosctl.applications.execution.trial import TrialRunner, may_be_healthy
+from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
 from chaosctl.applications.experiment.trials import (
     TrialTable,
@@ -149,7 +149,7 @@ class Trials:
         return trial
 
     async def _run_and_record(self, planned: Trial, known_causes: set[str]) -> Trial:
-        """Record a trial, and its follow-up if it needs one. Return the last of them."""
+        """Record a trial, and its follow-up if it needs one. Return the last that looks wrong, if any does."""
         trial = await self._runner.run(planned, known_causes)
         if _may_be_injected_next_time(trial):
             trial = await self._runner.run(planned, known_causes)
@@ -159,8 +159,10 @@ class Trials:
 
         if self._needs_follow_up(trial):
             self._health.last_fault = None  # So that no restart comes between the two.
-            trial = await self._runner.run(planned, known_causes, after=trial.injection.absence)
-            self._record(trial)
+            follow_up = await self._runner.run(planned, known_causes, after=trial.injection.absence)
+            self._record(follow_up)
+            if self._looks_wrong(follow_up) or not self._looks_wrong(trial):
+                return follow_up
         return trial
 
     def _record(self, trial: Trial) -> None:
@@ -173,7 +175,8 @@ class Trials:
     def _needs_follow_up(self, trial: Trial) -> bool:
         if not trial.is_failover or trial.race or trial.not_injected_reason:
             return False
-        return may_be_healthy(next_step(trial, self._reference))
+        advice = next_step(trial, self._reference)
+        return isinstance(advice, Done) or advice.is_question
 
     async def _reset_for_stacks(self, confirmed: Trial) -> None:
         """Get a stack trace for a confirmed trial, unless it has one, or the reset for that has run as a trial."""

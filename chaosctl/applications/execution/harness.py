@@ -223,6 +223,11 @@ class Harness:
         lacks_effect = self.application.awaits_effects(since_ns)
         return ObservedRun(replies, changes, [], messages, lacks_effect=lacks_effect)
 
+    async def wait_for_work_of(self, step: Step, sent_ns: int) -> None:
+        """Wait as a reference run does, without making one."""
+        await self._wait_for_messages(step, [step], sent_ns, is_in_order=True)
+        await self._changes_after_declared_work(sent_ns)
+
     async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int, *, is_in_order: bool) -> None:
         """Wait until one of the steps of a reference run causes no more messages.
 

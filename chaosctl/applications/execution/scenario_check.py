@@ -1,16 +1,19 @@
 """Lets the scenario go on after the request under test, so that the user's own assertions count.
 
+They count whatever the rows look like. After a retry, the scenario gets the last answer, as a real client would.
+
 A scenario may also fail because chaosctl has sent a request twice, or kept an answer for long. That is no bug of the
 application, so a failure counts only if the scenario passes the same treatment without the fault.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
-from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.records.trials import Answer, ReferenceRun, ScenarioResult, Trial
+from chaosctl.applications.reference.behavior import is_like
 from chaosctl.applications.reference.comparison import new_value
 from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.services.requests.relay import Reply
@@ -22,16 +25,20 @@ class ScenarioCheck:
 
     harness: Harness
     _passes: dict[tuple[object, ...], bool] = field(default_factory=dict)
-    """Whether the scenario passes if these steps are sent in this way without a fault, as far as that was tried."""
+    """Whether the scenario passes each `_treatment` without a fault, as far as that was tried."""
 
     async def finish(self, trial: Trial, iterations: WaitingIterations, replies: Sequence[Reply]) -> ScenarioResult:
         """Run the scenario to its end, if it has got answers that it expects. A failure still needs `confirm`."""
         if not self._has_expected_answers(trial, iterations.steps):
             return ScenarioResult()
-        output = await iterations.finish(replies)
+        if not self._passes.get(_treatment(trial), True):
+            return ScenarioResult(fails_if_repeated=trial.is_retried)
+        for playback in iterations.playbacks:
+            playback.may_work_be_slow = trial.has_broken_something and not trial.waiting.pending
+        output = await iterations.finish(replies[-len(iterations.steps) :])
         if output is not None:
             runs = self.harness.reference.runs_of(trial.requests[:1])
-            if not trial.race and reports_unfinished_work(trial.answers[0], runs, self.harness.redactor):
+            if not trial.race and reports_unfinished_work(trial.answers[-1], runs, self.harness.redactor):
                 return ScenarioResult(has_unfinished_answer=True)
             output = [self.harness.redactor.redact_output(line) for line in output]
         return ScenarioResult(failure_output=output, has_timed_out=iterations.has_given_up)
@@ -41,15 +48,17 @@ class ScenarioCheck:
         if result.failure_output is None:
             return result
         if not await self._passes_without_fault(steps, trial):
-            return ScenarioResult(has_timed_out=result.has_timed_out)
+            return ScenarioResult(has_timed_out=result.has_timed_out, fails_if_repeated=trial.is_retried)
         if not await self.harness.passes_scenario(steps[:1], None, held_ns=held_ns):
             return ScenarioResult(has_timed_out=True)
         return result
 
     def _has_expected_answers(self, trial: Trial, steps: Sequence[Step]) -> bool:
-        is_sent_once = len(trial.answers) == len(steps) and not trial.fault.is_burst
-        if trial.not_injected_reason or not is_sent_once or not self._passes.get((*steps, trial.race), True):
+        is_blocked = trial.in_doubt or trial.hold.hung_s  # The next request would only wait for the same thing.
+        if trial.not_injected_reason or trial.fault.is_burst or is_blocked or len(trial.answers) < len(steps):
             return False
+        if trial.is_retried:  # A repeat may succeed in another way, such as with 200 for 201.
+            return not (trial.answers[-1].is_error or (trial.answers[-1].is_refusal and self._has_failed(trial)))
         if any(answer.is_error for answer in trial.answers):
             return False
         answered = list(zip(steps, trial.answers, strict=True))
@@ -57,21 +66,35 @@ class ScenarioCheck:
             answered = answered[:1]
         return not any(self.harness.reference.has_failed(step.name, answer) for step, answer in answered)
 
-    async def _passes_without_fault(self, steps: list[Step], trial: Trial) -> bool:
-        """Return whether the scenario passes with the same requests and no fault, in each order that fits the answers.
+    def _has_failed(self, trial: Trial) -> bool:
+        return self.harness.reference.has_failed(trial.requests[0], trial.answers[-1])
 
-        It may not expect a second request, or that its own comes second.
-        """
-        if (*steps, trial.race) not in self._passes:
-            is_overtaken = [False]
-            if trial.race == "together" and any(step.is_safe for step in steps):
-                # The scenario gets no answer from the other order: see `Playback.finish`.
-                is_overtaken = [steps[0].number > steps[1].number]
-            elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
-                is_overtaken.append(True)
-            passes = partial(self.harness.passes_scenario, steps, trial.race)
-            self._passes[*steps, trial.race] = all([await passes(is_overtaken=each) for each in is_overtaken])
-        return self._passes[*steps, trial.race]
+    async def _passes_without_fault(self, steps: list[Step], trial: Trial) -> bool:
+        """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
+        if _treatment(trial) not in self._passes:
+            passes = self._passes_if_repeated if trial.is_retried else self._passes_in_each_order
+            with suppress(Diverged):  # The application does not work at the moment, so a later trial tries again.
+                self._passes[_treatment(trial)] = await passes(steps, trial)
+        return self._passes.get(_treatment(trial), False)
+
+    async def _passes_if_repeated(self, steps: list[Step], trial: Trial) -> bool:
+        """Send the request twice, and give the scenario the answer that is like the trial's, if either is."""
+        await self.harness.require(steps * 2, "twice")
+        runs = self.harness.reference.runs_of(trial.requests * 2, "twice")
+        is_like_repeat = is_like(trial.answers[-1], [run.answers[1] for run in runs])
+        if self._has_failed(trial) and not is_like_repeat:
+            return False
+        return await self.harness.passes_scenario(steps * 2, "twice", is_overtaken=is_like_repeat)
+
+    async def _passes_in_each_order(self, steps: list[Step], trial: Trial) -> bool:
+        """Try the orders that fit the answers, because the scenario may not expect its own request to come second."""
+        is_overtaken = [False]
+        if trial.race == "together" and any(step.is_safe for step in steps):
+            # The scenario gets no answer from the other order: see `Playback.finish`.
+            is_overtaken = [steps[0].number > steps[1].number]
+        elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
+            is_overtaken.append(True)
+        return all([await self.harness.passes_scenario(steps, trial.race, is_overtaken=each) for each in is_overtaken])
 
 
 def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redactor: Redactor) -> bool:
@@ -88,3 +111,9 @@ def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redact
             if is_usually_final and final not in answer.texts and not on_the_way.isdisjoint(answer.texts):
                 return True
     return False
+
+
+def _treatment(trial: Trial) -> tuple[object, ...]:
+    """Return what a trial does to the scenario apart from its fault: the requests, the race, and a retry's answer."""
+    last = trial.answers[-1]
+    return *trial.requests, trial.race, (last.status, last.shape) if trial.is_retried else None

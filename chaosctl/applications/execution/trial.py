@@ -33,7 +33,7 @@ from chaosctl.applications.experiment.trials import (
     CrashTrial,
     FailoverTrial,
 )
-from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
+from chaosctl.applications.oracle.next_step import SampleAgain, next_step
 from chaosctl.applications.records.trials import (
     Absence,
     Injection,
@@ -99,7 +99,7 @@ class TrialRunner:
 
                 held_ns = clock.now_ns() - since_ns
                 scenario = ScenarioResult()
-                if may_be_healthy(advice) and not advice.is_undone:  # The scenario expects the work to be done.
+                if not advice.is_undone:  # The scenario expects the work to be done.
                     scenario = await self.scenario.finish(observed, iterations, attempts.replies)
 
         looks_wrong = isinstance(advice, SampleAgain) or scenario.failure_output is not None
@@ -198,11 +198,6 @@ class TrialRunner:
         is_end_unknown = trial.not_injected_reason or trial.until or trial.fault.is_burst
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         return bool(is_end_unknown) or is_unanswered
-
-
-def may_be_healthy(advice: SampleAgain | Done) -> bool:
-    """Return whether it is worth testing further, because at most a question to the user is open."""
-    return isinstance(advice, Done) or advice.is_question
 
 
 class _Impossible(Exception):

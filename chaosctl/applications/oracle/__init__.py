@@ -3,8 +3,11 @@
 The idea: whatever happens under a fault or in a race must also be possible without it, one request after the other.
 That is atomicity and serializability as a user sees them, and it needs no specification, because the application's own
 runs without a fault say what is expected. T. Warszawski and P. Bailis, "ACIDRain" (SIGMOD 2017), found 22 violations
-of it in 12 shops. No rule knows the name of a table or a column. Where the recording cannot tell a bug from a design,
-the result is a *question* to the user.
+of it in 12 shops. No rule knows the name of a table or a column.
+
+But correct programs differ too, in a counter or a log. So a trial fails only on the user's word (an assertion, an
+effect, or data that `expect.matters` names), or for what was directly observed, such as a deadlock. Every other
+difference is *to review*. A wrong guess thus costs the user one line, and is no reason for a new rule.
 
 One trial, step by step
 -----------------------
@@ -13,9 +16,9 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
 1. `rules/endings.py` lists the correct ways to end. The request was sent once and succeeded, so its only *ending* is
    that of the reference run. The new row in `votes` matches. The step of +2 is *surplus*, and that of +1 is *missing*.
 2. `rules/tolerances.py` takes away harmless differences, such as a cache that is empty. No rule applies, and
-   `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*. Had the request
-   created that row itself, `rules/bookkeeping.py` would ask whether the column only counts attempts.
+   `rules/aborts.py` sees no aborted transaction either. So the difference is *wrong*.
 3. `rules/invariants.py` checks each invariant. `changes_match_an_ending` returns the *anomaly* `TOO_MUCH`.
+   The file has `matters = ["totals"]`, so `rules/review.py` finds nothing in it that is only to review.
 4. `rules/diagnosis.py` decides that its kind is "doubled", and that it is proven, because no work is missing.
    `wording/symptoms.py` puts that into words, which makes it a *symptom*:
 
@@ -40,9 +43,6 @@ A title that only states a difference, as the one above does, or what "the faile
     "it gave up", "looks aborted"     why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
     "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
 
-Why a difference in rows is only a question is decided by `Tolerances.without_doubtful` in `rules/tolerances.py`, and
-for logs and single columns by `rules/bookkeeping.py`.
-
 The files
 ---------
     judge.py              the verdict on one trial
@@ -55,8 +55,8 @@ The files
         harm.py           what wrong data means for the client
         deviations.py     the columns and counts that differ, each with too little, too much or something else
         endings.py        the correct ways to end, and the closest of them
-        tolerances.py     the differences that are harmless, and those that only the user can judge
-        bookkeeping.py    the tables and columns that may only keep books, such as an audit log or a retry counter
+        tolerances.py     the differences that are harmless
+        review.py         whether a difference fails, or is only to review
         aborts.py         whether an aborted transaction explains a difference
         leftovers.py      which rows such a transaction may leave
         statuses.py       which status values mean done, unfinished and aborted

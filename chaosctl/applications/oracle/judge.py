@@ -10,16 +10,11 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.applications.oracle.rules.anomalies import Anomaly
-from chaosctl.applications.oracle.rules.bookkeeping import (
-    find_error_path_tables,
-    find_extra_log_rows,
-    find_other_values,
-)
-from chaosctl.applications.oracle.rules.diagnosis import diagnose
+from chaosctl.applications.oracle.rules.diagnosis import Diagnosis, diagnose
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING, find_anomalies, tests_data
+from chaosctl.applications.oracle.rules.invariants import Invariant, find_anomalies, invariants_by_topic, tests_data
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
+from chaosctl.applications.oracle.rules.review import find_review
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
 from chaosctl.applications.records.trials import (
     ReferenceRunEnded,
@@ -69,9 +64,9 @@ def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[
 
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
-    analysis, symptoms = find_symptoms(trial, reference)
-    ending = _ending(analysis)
-    if ending in ("done", "undone") and any(symptom.kind == "bookkeeping" for symptom in symptoms):
+    analysis = TrialAnalysis(trial, reference)
+    symptoms, ending = find_symptoms(analysis), _ending(analysis)
+    if ending == "neither" and symptoms and symptoms[0].is_question:
         ending = "unclear"
     if symptoms or trial.not_injected_reason:
         return Judgement(trial, symptoms, remarks=[], ending=ending)
@@ -79,65 +74,44 @@ def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     return Judgement(trial, symptoms, remarks, ending, half_done=half_done_before_retry(analysis))
 
 
-def find_symptoms(
-    trial: Trial, reference: ReferenceBehavior, *, asks_about_logs: bool = True
-) -> tuple[TrialAnalysis, list[Symptom]]:
-    """Return the analysis of a trial, and all that is wrong: first what is proven, and last the questions.
-
-    If the user is asked about some tables or columns, the analysis and all other symptoms leave them out.
-    """
-    analysis, questions = TrialAnalysis(trial, reference), []
-    answered: set[str] = set()  # The tables with a difference about which `expect.matters` has spared the question.
-    if asks_about_logs and (extra := find_extra_log_rows(analysis)):
-        answered.update(table for table in extra.tables if reference.matters(table))
-        if tables := [table for table in extra.tables if table not in answered]:
-            rows = extra.diff.mismatch.within(tables)
-            anomaly = Anomaly(BOOKKEEPING, rows=rows, ending=extra.diff.ending, expected=extra.diff.expected)
-            questions.append(replace(_symptom(anomaly, analysis), extra_tables=tables))
-            analysis = analysis.ignoring(tables)
-    if other_values := find_other_values(analysis):
-        answered.update(column.table for column in other_values.columns if reference.matters(*column))
-        if columns := [str(column) for column in other_values.columns if not reference.matters(*column)]:
-            questions.append(replace(_symptom(Anomaly(BOOKKEEPING, rows=other_values.rows), analysis), columns=columns))
-            analysis = analysis.ignoring(columns)
-
-    symptoms = []
-    for anomaly in find_anomalies(analysis):
-        symptom = _symptom(anomaly, analysis)
-        if symptom.is_question and symptom.differences:
-            symptom = _with_answers(symptom, analysis, answered)
-        elif not (symptom.doubt or symptom.differences):  # The finding stands alone, so it must show those rows.
-            lines = [line.sentence.format(each.compared_with) for each in questions for line in each.differences[:1]]
-            symptom = replace(symptom, details=[*lines, *symptom.details])
-        if not _follows_from_being_stuck(symptom, trial):
-            symptoms.append(symptom)
-    symptoms = [*questions, *symptoms]
-    return analysis, sorted(symptoms, key=lambda each: (bool(each.doubt), each.is_question, not each.names))
+def find_symptoms(analysis: TrialAnalysis, *, all_data_matters: bool = False) -> list[Symptom]:
+    """Return all that is wrong: first what is proven, and last the questions."""
+    symptoms: list[Symptom] = []
+    for groups in invariants_by_topic(analysis.trial):
+        symptoms += _symptoms_of(groups, analysis, all_data_matters=all_data_matters)
+    if review := next((each for each in symptoms if each.choices), None):
+        symptoms = [_with_rows_of(review, each) for each in symptoms]
+    return sorted(symptoms, key=lambda each: (bool(each.doubt), each.is_question, not each.choices))
 
 
-def _symptom(anomaly: Anomaly, analysis: TrialAnalysis) -> Symptom:
-    return symptom_of(diagnose(anomaly, analysis), analysis)
+def _symptoms_of(
+    groups: list[list[Invariant]], analysis: TrialAnalysis, *, all_data_matters: bool
+) -> Iterator[Symptom]:
+    """Yield the symptoms of one topic. After a difference to review, it is judged again without that data."""
+    for anomaly in find_anomalies(groups, analysis):
+        review = None if all_data_matters else find_review(anomaly, analysis)
+        diagnosis = diagnose(review.anomaly, analysis, review.choices) if review else diagnose(anomaly, analysis)
+        if not _follows_from_being_stuck(diagnosis, analysis.trial):
+            yield symptom_of(diagnosis, analysis)
+        if review:
+            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=False)
+            return
 
 
-def _with_answers(question: Symptom, analysis: TrialAnalysis, answered: set[str]) -> Symptom:
-    """Return a question about rows with the tables that `ignore` could name, or as a finding if one of them matters."""
-    is_about_extra_rows = question.kind in ("extra", "instead")
-    if question.kind == "undone":  # A log's entry about a retry looks a little like an abort.
-        abort = analysis.diffs[0].abort
-        is_about_extra_rows = not (abort and (abort.is_evident or abort.new_statuses))
-    tables = find_error_path_tables(analysis) if is_about_extra_rows else []
-    if any(map(analysis.reference.matters, tables)) or not answered.isdisjoint(question.subjects):
-        return replace(question, doubt="", is_question=False)
-    return replace(question, extra_tables=tables)
+def _with_rows_of(review: Symptom, symptom: Symptom) -> Symptom:
+    """Return a failure without rows, such as that of an assertion, with the rows that probably explain it."""
+    if symptom.differences or symptom.is_question:
+        return symptom
+    return replace(symptom, differences=review.differences, compared_with=review.compared_with)
 
 
-def _follows_from_being_stuck(symptom: Symptom, trial: Trial) -> bool:
+def _follows_from_being_stuck(diagnosis: Diagnosis, trial: Trial) -> bool:
     """Return whether work may be missing only because a program is stuck, which is a symptom of its own."""
-    if not symptom.may_be_late:
+    if not diagnosis.may_be_late:
         return False
     if trial.hold.hung_s:
         return True
-    return trial.outage is not None and bool(symptom.doubt)
+    return trial.outage is not None and bool(diagnosis.doubt)
 
 
 def _ending(analysis: TrialAnalysis) -> TrialEnding:
@@ -172,5 +146,7 @@ def _remarks(analysis: TrialAnalysis) -> Iterator[str]:
     if trial.scenario.has_unfinished_answer:
         yield (
             "the scenario's failure did not count, because the application had answered that its work was still "
-            "under way, and the rows were right in the end"
+            "under way"
         )
+    if trial.scenario.fails_if_repeated:
+        yield "the scenario's assertions did not count after a retry, because any second request fails them"

@@ -11,12 +11,13 @@ from dataclasses import dataclass
 from typing import Literal, overload
 
 from chaosctl.applications.oracle.judge import find_symptoms
-from chaosctl.applications.oracle.rules.endings import TrialAnalysis
+from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.invariants import tests_data
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Change, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among
+from chaosctl.applications.reference.comparison import tables_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,7 +53,7 @@ class Done:
     """Nothing looks wrong."""
 
     is_undone: bool
-    """Whether a transaction has given up and taken its work back."""
+    """Whether a transaction has given up and taken its work back, and no retry has done that work."""
 
 
 @overload
@@ -61,23 +62,29 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[T
 def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
 def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
     """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
-    # Extra rows get the wait of a bug, because the user may answer later that they matter. Rows with other values in
-    # question are finished, and need none.
-    analysis, symptoms = find_symptoms(trial, reference, asks_about_logs=not may_wait)
-    awaited = next((each for each in symptoms if not each.columns), None)
-    if may_wait and (wait := _reason_to_wait(analysis, awaited)):
+    analysis = TrialAnalysis(trial, reference)
+    # Each difference gets the wait and the reference runs of a bug, because the user may say later that it matters.
+    symptoms = find_symptoms(analysis, all_data_matters=True)
+    if may_wait and (wait := _reason_to_wait(analysis, next(iter(symptoms), None))):
         return wait
 
-    is_undone = bool(tests_data(trial) and analysis.closest and analysis.closest.abort)
+    is_undone = tests_data(trial) and _is_undone(analysis)
     if not symptoms:
         return Done(is_undone=is_undone)
-    worst = symptoms[0]
     return SampleAgain(
         differs_in=_what_differs(symptoms),
-        tables=tuple(worst.subjects),
-        is_question=worst.is_question,
+        tables=tuple(symptoms[0].subjects),
+        is_question=all(each.is_question for each in find_symptoms(analysis)),
         is_undone=is_undone,
     )
+
+
+def _is_undone(analysis: TrialAnalysis) -> bool:
+    closest = analysis.closest
+    if closest is None or closest.abort is None:
+        return False
+    has_other_attempt_succeeded = closest.ending is Ending.ONE_UNDONE and not analysis.trial.race
+    return not has_other_attempt_succeeded
 
 
 def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
@@ -119,7 +126,9 @@ def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | 
 
 def _may_be_finished_by_timer(analysis: TrialAnalysis, symptom: Symptom) -> bool:
     """Return whether a sweeper polls a wrong table, or a row has a status such as "trying", which recovery may end."""
-    is_polled = any(is_among(table, analysis.warm_up.polled) for table in symptom.subjects)
+    lacking = {line.table for line in symptom.differences if line.trend == "less"}
+    open_tables = set(symptom.subjects) - (_finished_tables(analysis) - lacking)
+    is_polled = any(is_among(table, analysis.warm_up.polled) for table in open_tables)
     if is_polled and not analysis.trial.race:
         return True
     wrong_rows = analysis.closest.wrong.surplus if analysis.closest else []
@@ -137,10 +146,16 @@ def _unfinished_jobs(analysis: TrialAnalysis, symptom: Symptom | None) -> set[st
     tables = {table for table in filled if is_among(table, {*warm_up.polled, *request.writes})}
 
     if symptom and not symptom.leftovers and request.is_async and not analysis.trial.race:
-        wrong_tables = {row.table for row in rows}.intersection(symptom.subjects)
+        wrong_tables = {row.table for row in rows}.intersection(symptom.subjects) - _finished_tables(analysis)
         tables |= {table for table in wrong_tables if is_among(table, warm_up.polled)}
         tables |= _ahead_of_cursors(analysis, rows)
     return tables
+
+
+def _finished_tables(analysis: TrialAnalysis) -> set[str]:
+    """Return the tables in which each row of the trial has reached its usual end, whatever else differs in it."""
+    unfinished = [row for row in analysis.actual if not analysis.is_done(row)]
+    return tables_of(analysis.actual) - tables_of(unfinished)
 
 
 def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:

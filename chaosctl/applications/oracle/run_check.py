@@ -3,15 +3,16 @@
 It passes if no trial has a symptom (`judge.py`), and the trials have really tested something.
 """
 
+from itertools import chain
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
-from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, suspect_of
+from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
@@ -48,12 +49,13 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
-    if symptom.names:
-        names = [name for each in suspects for name in each.symptom.names]
+    if symptom.choices:
+        groups = group_reviews(suspects)
+        matters = answer_line("matters", chain(info.mattering_changes, *(group.matters for group in groups)))
+        ignore = answer_line("ignore", chain(info.ignored_changes, *(group.ignore for group in groups)))
         # The answers are evidence too, because a long reason is truncated.
-        yes = f"If yes, set in [expect]: {answer_line('ignore', [*info.ignored_changes, *names])}"
-        no = f"If no, set in [expect]: {answer_line('matters', [*info.mattering_changes, *names])}"
-        return untested(f"{symptom.title} {BOOKKEEPING.question} {yes}", Evidence(yes), Evidence(no), *evidence)
+        answers = f"If yes, set in [expect]: {matters}", f"If no, set in [expect]: {ignore}"
+        return untested(" ".join([symptom.title, symptom.doubt, *answers]), *map(Evidence, answers), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.

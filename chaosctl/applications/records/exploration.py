@@ -116,10 +116,10 @@ class Finding(msgspec.Struct, kw_only=True):
     keys: list[str]
     """The keys of `[expect.accept]` that accept all its trials: one for each request and kind of symptom."""
     question: str = ""
-    """What the user must decide, if the recording cannot tell. Those keys answer it with a yes."""
+    """What the user must decide, if the recording cannot tell. Those keys say that the behaviour is intended."""
     ignore: list[str] = []
     matters: list[str] = []
-    """The two answers to the question about bookkeeping: `expect.ignore` for yes, and `expect.matters` for no."""
+    """For a difference to review: the values of `expect.ignore` and `expect.matters`, either of which settles it."""
     requests: list[str]
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""

@@ -96,11 +96,6 @@ class Change(Record, kw_only=True):
     def has_only_traits(self) -> bool:
         return self.verb == "changed" and not self.cells
 
-    @property
-    def is_only_inserted(self) -> bool:
-        """Whether it is a new row of a table, and was not seen to change afterwards."""
-        return (self.store, self.verb) == ("table", "new") and not self.passed
-
     def step_at(self, path: str) -> float:
         """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""
         old, new = self.cells.get(path, (None, None))
@@ -181,6 +176,11 @@ class UsualMessage(Record, kw_only=True):
     @property
     def callee(self) -> str:
         return self.source if self.is_answer else self.dest
+
+    def triggers(self, fault: TrialTable) -> bool:
+        """Return whether a fault waits for this message."""
+        when, own = fault.trigger, (self.source, self.dest, self.label, self.nth)
+        return when is not None and own == (when.source, when.dest, when.message, when.nth)
 
     def __str__(self) -> str:
         if self.dest == CLIENTS:
@@ -446,8 +446,6 @@ class FirstAttempt(FrozenRecord, frozen=True, kw_only=True):
 
     changes: list[Change] | None = None
     """None without a retry, or if the changes could not be read or were not yet decided."""
-    written_after_fault: list[str] = []
-    """The tables that programs wrote between the fault and the first answer."""
 
 
 class Observation(FrozenRecord, frozen=True, kw_only=True):
@@ -493,6 +491,8 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
     has_unfinished_answer: bool = False
     """Whether its failure does not count, because the answer had a status such as "confirming" in place of "paid"."""
+    fails_if_repeated: bool = False
+    """Whether its failure after a retry does not count, because a second request fails it even without a fault."""
 
 
 class RecoveryResult(FrozenRecord, frozen=True, kw_only=True):
@@ -530,6 +530,10 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     @property
     def changes(self) -> list[Change]:
         return self.observation.changes
+
+    @property
+    def is_retried(self) -> bool:
+        return not self.race and len(self.answers) > 1
 
     @property
     def hold(self) -> HoldResult:

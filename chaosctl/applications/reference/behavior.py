@@ -7,7 +7,6 @@ programs and begins a new *series* of runs. A value counts as varying only if it
 or if it is the name of a process (`process_names.py`).
 """
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
@@ -22,9 +21,6 @@ from chaosctl.applications.reference.comparison import Comparison, Kind, Series,
 from chaosctl.applications.reference.process_names import ProcessNames, proven_names
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 from chaosctl.services.experiment.application_model import covers
-
-_REWRITTEN_TABLE = re.compile(r"\b(?:UPDATE|DELETE|REPLACE|MERGE|TRUNCATE) ([^\s,;)]+)")
-"""In the label of a message."""
 
 
 class LeftOut(StrEnum):
@@ -132,15 +128,6 @@ class ReferenceBehavior:
             self._scopes[names] = version, scope
         return scope
 
-    def is_append_only(self, table: str) -> bool:
-        """Return whether the programs only insert into a table, and never read it, as with a log or a ledger."""
-        used = set(self.warm_up.polled)
-        for request in self.warm_up.requests:
-            for message in (*request.messages, *request.messages_if_first):
-                used.update(message.reads, _REWRITTEN_TABLE.findall(message.label))
-        rows = [change for run in self.runs for change in run.changes if change.table == table]
-        return all(row.is_only_inserted for row in rows) and not is_among(table, used)
-
     # What `expect.ignore` leaves out, and what `expect.matters` insists on.
 
     def ignoring(self, names: Sequence[str]) -> "ReferenceBehavior":
@@ -159,11 +146,9 @@ class ReferenceBehavior:
             return self.is_ignored(column) or self._has_ignored_path(column)
         return any(covers(pattern, name) for pattern in self._ignore)
 
-    def matters(self, table: str, path: str = "") -> bool:
-        """Return whether `expect.matters` names a table, or else the `path` in it or a column that contains that."""
-        parts = path.replace("[]", "").split(".")
-        names = [".".join([table, *parts[:length]]) for length in range(1, len(parts) + 1)] if path else [table]
-        return any(fnmatchcase(name, pattern) for name in names for pattern in self._matters)
+    def matters(self, name: str) -> bool:
+        """Return whether `expect.matters` covers a table, column or path, or spells out a part of it."""
+        return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in self._matters)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes without ignored tables and cells, and without the updates that are then empty."""

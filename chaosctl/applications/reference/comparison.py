@@ -8,7 +8,7 @@ If the reference runs do not even agree on the number of rows in a table, those 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from itertools import chain
 from typing import NamedTuple
@@ -48,9 +48,6 @@ class Mismatch(NamedTuple):
 
     def plus(self, other: "Mismatch") -> "Mismatch":
         return Mismatch(self.surplus + other.surplus, self.missing + other.missing)
-
-    def within(self, tables: Collection[str]) -> "Mismatch":
-        return self.without(row for row in self.changes if row.table not in tables)
 
     def without(self, changes: Iterable[Change]) -> "Mismatch":
         removed = list(changes)

@@ -18,6 +18,7 @@ The report ends with what was not tested. The HTML page reuses the sentences of 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from textwrap import fill
 
@@ -38,6 +39,9 @@ MAX_GAPS = 8
 MAX_NAMES = 4
 MAX_REASONS = 4
 MAX_FRAMES = 10
+
+MAX_KEYS_TO_REVIEW = 2
+"""A difference that needs more keys is better settled by its name, so only explore.json has them."""
 
 MAX_COPIED_CHARS = 4000
 
@@ -116,7 +120,7 @@ def place_of(frame: StackFrame) -> str:
 
 
 def advice(finding: Finding) -> Iterator[str]:
-    if not (finding.stacks or finding.question):
+    if not finding.stacks and (finding.ignore or not finding.question):
         yield "No line of code is known. That needs a stack trace of Python or Node, on stdout or stderr."
     if finding.remedy:
         yield f"The usual remedy: {finding.remedy}"
@@ -126,12 +130,12 @@ def explanation(finding: Finding) -> Iterator[str]:
     """Yield the sentences below the messages of a finding."""
     yield from finding.details
     if others := finding.faults[1:]:
-        yield f"{count_text(len(others), 'other trial')} went wrong in a similar way:"
+        yield f"{count_text(len(others), 'other trial')} ended in a similar way:"
         yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
-    if finding.question:
+    if finding.ignore:
+        yield f"To review: {finding.question} After your answer, run `chaosctl check`."
+    elif finding.question:
         yield f"Question: {finding.question} If not, this is a bug. After your answer, run `chaosctl check`."
-    if len(finding.matters) > 1:
-        yield "If the answers differ, keep each name in only one of the two lines."
 
 
 def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
@@ -139,12 +143,13 @@ def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     if finding.file:
         yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
     if finding.ignore:
-        yield "If yes, set in [expect]", answer_line("ignore", finding.ignore)
-        yield "If no, set in [expect]", answer_line("matters", finding.matters)
-    heading = "Or add to [expect.accept]"
-    if finding.question:
-        condition = "To allow the extra rows and still compare their table" if finding.ignore else "If yes"
-        heading = f"{condition}, add to [expect.accept]"
+        yield "If yes, set in [expect]", answer_line("matters", finding.matters)
+        yield "If no, set in [expect]", answer_line("ignore", finding.ignore)
+        if len(finding.keys) > MAX_KEYS_TO_REVIEW:
+            return
+    heading = (
+        "If yes, add to [expect.accept]" if finding.question and not finding.ignore else "Or add to [expect.accept]"
+    )
     for key in finding.keys:
         yield heading, accept_line(key)
         heading = "and"
@@ -158,7 +163,10 @@ def sections(exploration: ApplicationExploration, *, show_all: bool) -> list[tup
         more = f", and {len(names) - len(shown)} more (--all)" if names[len(shown) :] else ""
         not_compared.append(f"{reason}: {', '.join(shown)}{more}.")
     gaps = exploration.gaps if show_all else _truncate(exploration.gaps, MAX_GAPS)
+    answers = [finding.ignore for finding in exploration.findings if finding.ignore]
+    ignore_all = [answer_line("ignore", chain(*answers))] if len(answers) > 1 else []
     everything = [
+        ("If none of the differences to review matters, set in [expect]", ignore_all),
         ("Accepted", exploration.accepted),
         ("Remarks", exploration.remarks),
         ("Not tested", [*gaps, *exploration.not_tested]),

@@ -4,14 +4,12 @@ A *suspect* is a trial that went wrong. Its instance has seen many other faults,
 So one suspect of each cause runs again on an instance that does nothing else, as its regression test would.
 No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
 
-A question about bookkeeping is repeated too, so that the answer `expect.matters` needs no new search. That happens
-after the plan, because a question decides nothing yet, and a few trials may then cover all names in question.
+A difference to review is repeated too, so that the answer `expect.matters` needs no new search. That happens
+after the plan, because it decides nothing yet, and only then is it known which trial shows each name best.
 """
 
-from collections import Counter
-
 from chaosctl.applications.experiment.trials import TrialTable
-from chaosctl.applications.oracle.verdict.causes import group_by_cause
+from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_reviews
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.search.instance import Try
 from chaosctl.applications.search.pool import WorkerPool
@@ -58,16 +56,16 @@ class Confirmation:
                 waiting.append(untried[0].name)
         return waiting
 
-    def waiting_questions(self) -> list[str]:
-        """Return the trials that ask about a table or column which no repetition has shown, those with most first."""
+    def waiting_reviews(self) -> list[str]:
+        """Return the name of the next trial for each difference to review that is neither confirmed nor given up."""
         repeated = self._pool.taken_trials(repeats=True)
-        shown = {name for result in self._pool.results(repeats=True) for name in _names_in_question(result)}
-        short_first = sorted(self._pool.results(), key=lambda result: result.trial.is_long)
-        asked = {result.trial.name: _names_in_question(result) - shown for result in short_first}
-        tries = Counter(name for trial in repeated for name in asked.get(trial, ()))
-        given_up = {name for name, count in tries.items() if count >= MAX_SUSPECTS_PER_CAUSE}
-        waiting = [trial for trial, names in asked.items() if names - given_up and trial not in repeated]
-        return sorted(waiting, key=lambda trial: -len(asked[trial]))
+        again = [suspect for _, done in self._pool.results(repeats=True) for suspect in done.suspects]
+        waiting = []
+        for group in group_reviews(suspect for _, done in self._pool.results() for suspect in done.suspects):
+            best = {each.name: each.symptom.choices for each in group.suspects[:MAX_SUSPECTS_PER_CAUSE]}
+            if not any(each.symptom.choices == best.get(each.name) for each in again):
+                waiting += [name for name in best if name not in repeated][:1]
+        return waiting
 
     def is_due(self) -> bool:
         """Return whether a suspect is being repeated, or can be."""
@@ -91,11 +89,7 @@ class Confirmation:
             return None
         names = self.waiting_suspects()
         if not (names or self._schedule.has_trials()):
-            names = self.waiting_questions()
+            names = self.waiting_reviews()
         if not names:
             return None
         return next(trial for trial in self._record.plan if trial.name == names[0])
-
-
-def _names_in_question(result: TrialResult) -> set[str]:
-    return {name for suspect in result.done.suspects for name in suspect.symptom.names}

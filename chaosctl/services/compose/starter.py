@@ -27,6 +27,11 @@ _WORKLOAD = """\
 # Any command that sends requests to $BASE_URL, such as ["pytest", "tests/test_checkout.py"]. It runs many times,
 # so it names what it creates after $CHAOSCTL_ID. In its arguments, these two are {url} and {id}.
 scenario = ["curl", "--fail", "--request", "POST", "{url}/orders/{id}"]
+
+[expect]
+# Let the scenario assert what must be true, and name the tables or columns in which a difference fails,
+# such as ["orders", "users.balance"]. Any other difference is only to review.
+matters = []
 """
 
 

@@ -79,8 +79,8 @@ class ApplicationLoad(WorkloadTable):
 
 
 def covers(pattern: str, name: str) -> bool:
-    """Return whether a pattern of `expect.ignore` means this table, column or path, or something that contains it."""
-    return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*")
+    """Return whether a pattern of `ignore` or `matters` means this table, column or path, or one that contains it."""
+    return name == pattern or fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*")
 
 
 class ApplicationExpect(ServiceExpect):
@@ -100,8 +100,8 @@ class ApplicationExpect(ServiceExpect):
     ignore: list[str] = []
     """Tables, columns and stubs whose changes `explore` should not compare. `*` is a wildcard."""
     matters: list[str] = []
-    """Tables and columns that are no bookkeeping, so that a difference there fails where `explore` would ask about it.
-    `*` is a wildcard. A table stands for its rows, and not for its columns."""
+    """Tables, columns, Redis keys and stubs in which a difference fails. In all other data, a difference is only to
+    review. A table stands for its columns too, and `*` is a wildcard."""
     accept: dict[str, str] = {}
     """Findings that you accept and questions that you have answered, each with your reason. The report of `explore`
     prints the line to copy."""

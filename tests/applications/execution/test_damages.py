@@ -36,6 +36,7 @@ def write_experiment(kind, tunnel):
     (port,) = load_system(kind).ports
     text = f"""name = "shop"
 settle = "1s"
+expect.matters = ["*"]
 workload.scenario = ["curl", "-sfX", "POST", "{{url}}/open/{{id}}", "{{url}}/buy/{{id}}"]
 [system]
 environment = {{ KIND = "{kind}", ADDRESS = "{{db:{port}}}", TUNNEL = "{tunnel}" }}

@@ -56,6 +56,7 @@ def write_application(kind, *, bug):
     text = f"""name = "bugs"
 settle = "2s"
 recovery_timeout = "12s"
+expect.matters = ["*"]
 workload.scenario = ["sh", "-c", {json.dumps(requests.replace("/ID", "/$CHAOSCTL_ID"))}]
 [system.environment]
 BUG = "{int(bug)}"

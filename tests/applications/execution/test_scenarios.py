@@ -25,6 +25,7 @@ NOTES = with_program(
     Path(__file__).with_name("planted_notes.py"),
     """name = "notes"
 settle = "1s"
+expect.matters = ["*"]
 workload.scenario = [PROGRAM, "scenario", "{url}", "{id}"]
 [system.environment]
 CACHE = "{cache:6379}"

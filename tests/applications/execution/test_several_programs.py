@@ -47,6 +47,7 @@ test "$(curl -fsX POST "$BASE_URL/accounts")" = cash
 
 WALLET = """name = "wallet"
 settle = "1s"
+expect.matters = ["*"]
 workload.scenario = ["sh", "scenario.sh", "http://{points:80}"]
 system.environment = { BUG = "points", STORE = "redis://{store:6379}", BANK_URL = "http://{bank:80}" }
 [system.services]

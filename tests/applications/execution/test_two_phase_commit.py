@@ -38,7 +38,7 @@ def run_trials(folder, name, *trials, change=("", "")):
         text += f'when = {{ from = "api", to = "{server}", message = "{label}" }}\n'
     (folder / "trials.toml").write_text(text)
     plan = load_plan(folder / "trials.toml", seed=1, overrides=["recovery_timeout=12s"], simulate=False)
-    reference, judgements = judge_trials(run_on_processes(plan, folder).recording, [])
+    reference, judgements = judge_trials(run_on_processes(plan, folder).recording, [], ["*accounts"])
 
     planned = {trial.name for trial in default_plan(reference.warm_up, reference.warm_up.requests)}
     assert {f"{fault} at api -> {server}: {label} [POST /transfers]" for fault, server, label in trials} <= planned

@@ -18,6 +18,7 @@ STORES = with_program(
     Path(__file__).with_name("planted_stores.py"),
     """name = "stores"
 settle = "1s"
+expect.matters = ["*"]
 workload.scenario = [PROGRAM, "scenario", "{url}"]
 [system.services]
 db = { kind = "postgresql" }

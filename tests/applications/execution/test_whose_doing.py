@@ -21,6 +21,7 @@ REMINDERS = with_program(
     Path(__file__).with_name("planted_reminders.py"),
     """name = "reminders"
 settle = "1s"
+expect.matters = ["*"]
 workload.scenario = [PROGRAM, "scenario", "{url}"]
 system.environment.STORE = "{store:6379}"
 [system.services]

@@ -149,8 +149,8 @@ class Run:
     restarts: dict[str, list[Change]] = field(default_factory=dict)
     trials: tuple[Trial, ...] = ()
     ignore: Sequence[str] = ()
-    unread: Sequence[str] = ()
-    """A further request reads all other tables, so that their extra rows are no question."""
+    matters: Sequence[str] = ("*",)
+    """Most tests are about what differs, and not about what the user has declared."""
     other_events: tuple[tuple[str, dict], ...] = ()
 
     def with_reference_runs(self, requests, changes: Changes, *answers, race=None, first=()) -> "Run":
@@ -175,8 +175,8 @@ class Run:
     def ignoring(self, *patterns) -> "Run":
         return replace(self, ignore=patterns)
 
-    def never_reading(self, *tables) -> "Run":
-        return replace(self, unread=tables)
+    def declaring(self, *patterns) -> "Run":
+        return replace(self, matters=patterns)
 
     def fault(self, changes, *answers, fault=RESET, name="", request=PAY, **fields) -> "Run":
         table = table_of(fault, request)
@@ -196,12 +196,8 @@ class Run:
 
     def recording(self) -> Recording:
         """Return the records as they are read back from JSON."""
-        rows = [row for each in (*self.reference_runs, *self.trials) for row in each.changes if row.store == "table"]
-        reading = message(reads=sorted({row.table for row in rows}.difference(self.unread)))
-        report = KnownRequest(name="GET /report", is_safe=True, messages=[reading])
-        warm_up = msgspec.structs.replace(self.warm_up, requests=[*self.warm_up.requests, report])
         events = [
-            ("warmed_up", {"warm_up": warm_up}),
+            ("warmed_up", {"warm_up": self.warm_up}),
             *(("reference_run_ended", {"reference_run": reference_run}) for reference_run in self.reference_runs),
             *(("restart_observed", {"service": name, "changes": rows}) for name, rows in self.restarts.items()),
             *(("trial_ended", {"trial": trial}) for trial in self.trials),
@@ -211,15 +207,18 @@ class Run:
             EventRow(time=0, node="runner", role="runner", event=name, fields=fields)
             for name, fields in msgspec.json.decode(encode(events))
         ]
-        return replace(RecordingBuilder().call("pay", 0, 1).recording(), events=rows)
+        empty = RecordingBuilder().call("pay", 0, 1).recording()
+        return replace(
+            empty, events=rows, info=msgspec.structs.replace(empty.info, mattering_changes=tuple(self.matters))
+        )
 
     def judgement(self) -> Judgement:
         """Return that of the last trial."""
-        return judge_trials(self.recording(), self.ignore)[1][-1]
+        return judge_trials(self.recording(), self.ignore, self.matters)[1][-1]
 
     def unfinished_jobs(self) -> list[str]:
         """Return the tables for whose jobs the runner would wait in the last trial."""
-        reference, judgements = judge_trials(self.recording(), self.ignore)
+        reference, judgements = judge_trials(self.recording(), self.ignore, self.matters)
         step = next_step(judgements[-1].trial, reference, may_wait=True)
         return list(step.unfinished_jobs) if isinstance(step, Wait) else []
 

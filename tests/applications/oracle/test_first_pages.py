@@ -30,7 +30,9 @@ def rows_text(changes):
 
 def test_the_first_pages_quote_their_trial_truly():
     events = list(read_rows(FOLDER / "polled-counter-bug.jsonl.gz", EventRow))
-    reference, judgements = judge_trials(replace(RecordingBuilder().call("pay", 0, 1).recording(), events=events), ())
+    reference, judgements = judge_trials(
+        replace(RecordingBuilder().call("pay", 0, 1).recording(), events=events), (), ["totals"]
+    )
     [(trial, symptom)] = [(each.trial, each.symptom) for each in judgements if each.symptom]
     analysis = TrialAnalysis(trial, reference)
     commit = " ".join(str(message) for message in analysis.request.messages if "COMMIT" in message.label)

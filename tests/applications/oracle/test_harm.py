@@ -155,11 +155,6 @@ def test_the_table_shows_only_what_is_true_of_all_rows_that_it_counts():
     assert (line.actual, line.expected) == ("0", "2")
 
 
-def test_a_count_says_if_it_leaves_rows_out():
-    run = SHOP.fault([*ALL, AUDIT, new("audit", what="error")], written_after_fault=["audit"])
-    assert "audit gained 2 rows, not counting 1 more." in run.judgement().symptom.title
-
-
 IN_WORKER = RESET | {"when": {"from": "worker", "to": "db", "message": "COMMIT"}}
 OLD, NEW = gone("sessions", user="a"), new("sessions", user="a")
 TWO_BUGS = {

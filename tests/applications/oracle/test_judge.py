@@ -478,7 +478,7 @@ OUTSIDE = {
     ),
     "Redis counts an attempt that the database rolls back": (
         app([PAID, hits(1)]).fault([hits(1)], ERROR),
-        "instead?: hits:{id}",
+        "half done: orders",
     ),
     "a shared key of the API": (with_key("api").fault([hits(2, "total")]), "doubled: total"),
     "a shared key of a worker": (with_key("worker").fault([hits(2, "total")]), "doubled: total"),
@@ -487,7 +487,7 @@ OUTSIDE = {
     "a shared key that is polled": (with_key("api", polled=["total"]).fault([hits(2, "total")]), "pass"),
     "a key that expires is missing": (app([PAID, CACHED]).fault([PAID]), "pass"),
     "a key that expires is left": (app([PAID]).fault([PAID, CACHED]), "pass"),
-    "a key that lasts for days is missing": (app([PAID, SESSION]).fault([PAID]), "differs?: user:{id}"),
+    "a key that lasts for days is missing": (app([PAID, SESSION]).fault([PAID]), "lost: user:{id}"),
     "a read fills it again": (app([PAID, SESSION], others=[SHOW], tables=["users"]).fault([PAID]), "pass"),
     "a key lacks its expiry": (RATE_LIMIT.fault([hits(1)]), "lost: hits:{id}"),
     "a rate limit counts a retry": (RATE_LIMIT.fault([hits(2, expires=True)]), "pass"),
@@ -498,10 +498,10 @@ OUTSIDE = {
         SHOP.fault([LOCK], ERROR, *[CONFLICT] * 4),
         "half done: lock:{id}, orders, payments",
     ),
-    "a lock is left after the work": (SHOP.fault([PAYMENT, PAID, LOCK], ERROR, CONFLICT), "extra?: lock:{id}"),
+    "a lock is left after the work": (SHOP.fault([PAYMENT, PAID, LOCK], ERROR, CONFLICT), "doubled: lock:{id}"),
     "a second call": (app([call(amount=5)]).fault([call(amount=5)] * 2), "doubled: bank"),
     "a call with another body": (app([call(amount=5)]).fault([call(amount=0)]), "lost: bank"),
-    "a call that no reference run makes": (app([PAID]).fault([PAID, call(amount=5)]), "extra?: bank"),
+    "a call that no reference run makes": (app([PAID]).fault([PAID, call(amount=5)]), "doubled: bank"),
     "the same idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=7)] * 2), "remark"),
     "a new idempotency key": (CHARGE.fault([call(amount=5, idempotency_key=n) for n in (7, 8)]), "doubled: bank"),
     "the same key with another body": (
@@ -515,7 +515,7 @@ OUTSIDE = {
         "remark",
     ),
     "a second mail in a race": (MAILER.race([PAID, WELCOME, WELCOME], OK, CONFLICT), "race: smtp"),
-    "another mail": (MAILER.fault([PAID, WELCOME, mail(text="Sorry")]), "extra?: smtp"),
+    "another mail": (MAILER.fault([PAID, WELCOME, mail(text="Sorry")]), "doubled: smtp"),
     "a lost mail": (MAILER.fault([PAID]), "lost: smtp"),
     "a second mail excuses no second row": (MAILER.fault([PAID, PAID, WELCOME, WELCOME]), "doubled: orders"),
 }
@@ -546,16 +546,16 @@ EXCUSES = {
         "doubled: receipts",
     ),
     "it excuses no loss": (receipts(may_repeat=True).fault([PAYMENT]), "lost: receipt, receipts"),
-    "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "bookkeeping?: jobs"),
-    "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "bookkeeping?: jobs"),
-    "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "bookkeeping?: jobs"),
-    "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "bookkeeping?: jobs"),
+    "a job counts its retry": (QUEUE.fault([job(tries=2, error="reset"), PAYMENT]), "lost: jobs"),
+    "a job counts its first retry": (app([job(tries=0)], **JOBS).fault([job(tries=1)]), "doubled: jobs"),
+    "a job begins to count": (app([job(tries=None)], **JOBS).fault([job(tries=1)]), "doubled: jobs"),
+    "a job has a 0 where none is usual": (app([job(tries=None)], **JOBS).fault([job(tries=0)]), "lost: jobs"),
     "a job counts without a fault": (QUEUE.fault([job(tries=2), PAYMENT], fault=DELAY), "doubled: jobs"),
     "a job counts less": (QUEUE.fault([job(tries=0), PAYMENT]), "lost: jobs"),
     "a job has failed": (QUEUE.fault([job(tries=2, state="dead"), PAYMENT]), "lost: jobs"),
-    "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "bookkeeping?: jobs"),
-    "a retry doubles a row": (QUEUE.fault([job(tries=2), PAYMENT, PAYMENT]), "doubled: payments"),
-    "a note without a count": (QUEUE.fault([job(error="reset"), PAYMENT]), "bookkeeping?: jobs"),
+    "a retry doubles an amount": (QUEUE.fault([job(tries=2, price=10), PAYMENT]), "doubled: jobs"),
+    "a retry doubles a row": (QUEUE.fault([job(tries=2), PAYMENT, PAYMENT]), "doubled: jobs, payments"),
+    "a note without a count": (QUEUE.fault([job(error="reset"), PAYMENT]), "lost: jobs"),
     "a shared total in a queue's table": (
         app([changed("jobs", n=(1, 2))], **JOBS).fault([changed("jobs", n=(1, 3))]),
         "doubled: jobs",
@@ -564,22 +564,18 @@ EXCUSES = {
         QUEUE.fault([job(state="new"), job(state="new"), PAYMENT], pending="2 in jobs"),
         "lost?: jobs",
     ),
-    "a refund beside the goods": (SHOP.fault([PAYMENT, PAID, REFUND], ERROR, OK), "extra?: refunds"),
-    "a count in a table that nobody polls": (app([job()]).fault([job(tries=2)]), "bookkeeping?: jobs"),
-    "an error is logged": (SHOP.fault([NOTE], ERROR), "instead?: errors"),
-    "the log excuses no loss": (SHOP.fault([NOTE, PAID]), "lost: payments"),
+    "a refund beside the goods": (SHOP.fault([PAYMENT, PAID, REFUND], ERROR, OK), "doubled: refunds"),
+    "a count in a table that nobody polls": (app([job()]).fault([job(tries=2)]), "doubled: jobs"),
+    "an error is logged": (SHOP.fault([NOTE], ERROR), "half done: errors, orders, payments"),
+    "the log excuses no loss": (SHOP.fault([NOTE, PAID]), "lost: errors, payments"),
     "a row locks the retry out": (SHOP.fault([NOTE], ERROR, CONFLICT), "half done: errors, orders, payments"),
-    "an attempt is marked as failed": (
-        SHOP.fault([FAILED, PAYMENT, PAID], ERROR, OK, written_after_fault=["payments"]),
-        "extra?: payments",
-    ),
     "an attempt is left as it was": (SHOP.fault([FAILED, PAYMENT, PAID], ERROR, OK), "doubled: payments"),
     "an attempt is marked as usual": (
-        SHOP.fault([PAYMENT, PAYMENT, PAID], ERROR, OK, written_after_fault=["payments"]),
+        SHOP.fault([PAYMENT, PAYMENT, PAID], ERROR, OK),
         "doubled: payments",
     ),
     "a usual row is no record of a failure": (
-        SHOP.fault([PAYMENT], ERROR, ERROR, written_after_fault=["payments"]),
+        SHOP.fault([PAYMENT], ERROR, ERROR),
         "half done: orders",
     ),
 }
@@ -622,7 +618,7 @@ OTHER_SYMPTOMS = {
     "an effect that may not": (with_effects(1, 2), "doubled: charge"),
     "a missing effect": (with_effects(1, 0), "lost: charge"),
     "no effect after a success": (with_effects(0, 0), "lost: charge, order"),
-    "an effect that only a fault causes": (operation(effects(1, 0)).fault(effects(1, 1)), "extra?: charge"),
+    "an effect that only a fault causes": (operation(effects(1, 0)).fault(effects(1, 1)), "doubled: charge"),
     "no effect after an error": (with_effects(0, 0, ERROR), "pass"),
     "one effect after an error": (with_effects(1, 0, ERROR), "half done: charge"),
     "the client has repeated it": (with_effects(2, 2, ERROR, OK), "pass"),
@@ -683,7 +679,7 @@ def renamed(run, names):
         row.newest_of = {new_names[path]: tables for path, tables in row.newest_of.items()}
         row.table, row.cells = new_names[row.table], {new_names[path]: pair for path, pair in row.cells.items()}
     mentions = [run.warm_up.polled, run.warm_up.tables, *(each.tables for each in run.warm_up.effects.values())]
-    mentions += [run.warm_up.idle_stamped, *(each.first_attempt.written_after_fault for each in run.trials)]
+    mentions += [run.warm_up.idle_stamped]
     messages = [each for request in run.warm_up.requests for each in request.messages]
     mentions += [names for each in messages for names in (each.reads, each.writes)]
     for tables in mentions:

@@ -20,7 +20,7 @@ SHOP = app([ORDER, PAYMENT])
 
 def steps_for(run):
     """Return the answer while the runner may wait, and afterwards."""
-    reference, [judgement] = judge_trials(run.recording(), ())
+    reference, [judgement] = judge_trials(run.recording(), (), run.matters)
     return next_step(judgement.trial, reference, may_wait=True), next_step(judgement.trial, reference)
 
 
@@ -45,7 +45,7 @@ def test_a_race_whose_second_request_was_never_sent_is_done():
     staged = tuple(msgspec.structs.replace(run, has_stages=True) for run in SHOP.reference_runs)
     shop = replace(SHOP, reference_runs=staged).with_reference_runs([PAY, CANCEL], [ORDER], race="together")
     run = shop.race([ORDER, PAYMENT], OK, race="together", not_injected_reason="no such message")
-    reference, [judgement] = judge_trials(run.recording(), ())
+    reference, [judgement] = judge_trials(run.recording(), (), run.matters)
     assert next_step(judgement.trial, reference) == Done(is_undone=False)
 
 

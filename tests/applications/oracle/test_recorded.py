@@ -11,7 +11,8 @@ import pytest
 from chaosctl.analysis.history.files.log_files import read_rows
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.verdict.causes import group_by_cause, suspect_of
+from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_reviews, suspect_of
+from chaosctl.applications.reference.names import outermost
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.applications.oracle.keep import FOLDER
 
@@ -40,14 +41,6 @@ CAUSES = {
     "job-table": {},
     # MLflow looks for a tag and then inserts it. The loser of a race gets the unique violation as a 400.
     "mlflow": {"POST /api/*.*/mlflow/runs/set-tag, refused: answers": 1},
-    # designs/designs.py has one bug. All else is a question.
-    "designs": {
-        "POST /forgotten/*, not undone: ledger": 1,
-        "bookkeeping: jobs.error, jobs.meta.waits, jobs.tries, jobs.worker": 1,
-        "differs: session:{id}": 1,
-        "differs: hits:{id}": 1,
-    }
-    | {f"POST /{route}/*, undone": 1 for route in ("version", "items", "key", "refund", "number", "step", "captured")},
     # Small programs with one planted bug. Their twins, whose names end with "-good", must have no symptom.
     "bankfeed-bug": {"missing: entries": 4},  # A job that runs again flips the signs back.
     "crm-bug": {"POST /deals, doubled: auditlog": 4, "POST /deals/*/win, doubled: auditlog": 3},  # A stale buffer.
@@ -70,17 +63,13 @@ CAUSES = {
         "POST /teams/*/members/ann/step-down and POST /teams/*/members/ben/step-down, race: org_member": 1
     },
     "saga-bug": {"POST /trips, not undone: bookings, hotels": 3, "POST /trips, not undone: ledger, payments": 4},
-    "refund-and-goods-bug": {"extra: refunds": 3},
+    "refund-and-goods-bug": {"POST /orders/*, doubled: refunds": 3},
     "half-message-bug": {"POST /topups, not undone: accounts, outcomes": 2},  # A check-back is faster than the commit.
 } | {file.name.removesuffix(".jsonl.gz"): {} for file in sorted(FOLDER.glob("*-good.jsonl.gz"))}
+"""What fails if all data matters."""
 
-MATTERS = {
-    "crm-bug": ["auditlog"],
-    "damage-becomes-normal-bug": ["orders.points"],
-    "designs": ["ledger"],
-    "refund-and-goods-bug": ["refunds"],
-}
-"""The bugs that are only a question until `expect.matters` has these names."""
+OBSERVED = {"mlflow", "last-admin-bug", "race-refuses-valid-request-bug"}
+"""These give a wrong answer in a race, which fails although nothing is declared."""
 
 
 def judged_instances(name, ignore=(), matters=()):
@@ -92,8 +81,8 @@ def judged_instances(name, ignore=(), matters=()):
 def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passes():
     [(_reference, [judgement])] = judged_instances("counted-retry")
     [question] = judgement.symptoms
-    assert (question.is_question, question.columns) == (True, ["checkoutdb/purchase.retries"])
-    assert not judged_instances("counted-retry", question.columns)[0].judgements[0].symptoms
+    assert (question.is_question, question.choices) == (True, [["checkoutdb/purchase.retries"]])
+    assert not judged_instances("counted-retry", question.choices[0])[0].judgements[0].symptoms
 
 
 def suspects_in(name, **answers):
@@ -115,21 +104,32 @@ def verdict_of(suspects):
 
 @pytest.mark.parametrize("name", CAUSES)
 def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
-    suspects = suspects_in(name, matters=MATTERS.get(name, ()))
+    suspects = suspects_in(name, matters=["*"])
     found = {str(cause): len(group) for cause, group in group_by_cause(suspects).items()}
     assert found == CAUSES[name]
     assert list(found)[:1] == list(CAUSES[name])[:1]
     assert verdict_of(suspects) == ("fail" if CAUSES[name] else "pass")
 
 
-def test_a_row_for_each_attempt_of_a_worker_fails_no_race_that_makes_it_try_again():
-    suspects = suspects_in("attempt-rows")
-    assert verdict_of(suspects) == "unknown"
-    assert {"job_runs.try_no", "payouts.tries"} <= {name for each in suspects for name in each.symptom.names}
-
-
-@pytest.mark.parametrize("name", MATTERS)
-def test_a_bug_that_looks_like_bookkeeping_is_a_question_that_names_it(name):
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", [*CAUSES, "designs"])
+def test_undeclared_no_bug_passes_no_twin_fails_and_each_printed_line_of_matters_fails(name):
     suspects = suspects_in(name)
-    assert verdict_of(suspects) == "unknown"
-    assert set(MATTERS[name]) <= {name for each in suspects for name in each.symptom.names}
+    is_correct = CAUSES.get(name) == {}
+    assert verdict_of(suspects) == ("pass" if is_correct else "fail" if name in OBSERVED else "unknown")
+    for group in group_reviews(suspects):
+        repeated = [each for each in suspects_in(name, matters=group.matters) if each.name == group.suspects[0].name]
+        assert verdict_of(repeated) == "fail", group.matters
+
+
+@pytest.mark.thorough
+def test_a_worker_that_logs_its_attempts_does_not_fail_and_passes_with_the_printed_names():
+    suspects = suspects_in("attempt-rows", matters=["sellers", "payouts.amount"])
+    names = outermost(name for group in group_reviews(suspects) for name in group.ignore)
+    assert (verdict_of(suspects), names) == ("unknown", ["job_runs", "payouts.last_error", "payouts.tries"])
+    assert not suspects_in("attempt-rows", ignore=names)
+
+
+def test_of_all_designs_only_the_forgotten_refund_fails_for_business_data():
+    suspects = suspects_in("designs", matters=["ledger", "trips", "hotels.free"])
+    assert [str(each.cause) for each in suspects if not each.symptom.doubt] == ["POST /forgotten/*, not undone: ledger"]

@@ -1,7 +1,7 @@
 """A special case of the oracle stays only while it decides a trial of a running program.
 
 Each is switched off in turn, and some verdict in its recording must change. For a new one, add a route to
-designs/designs.py. But first ask whether the question of `rules/bookkeeping.py` would do.
+designs/designs.py. But first ask whether a difference to review (`rules/review.py`) would do.
 """
 
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from functools import cache
 
 import pytest
 
-from chaosctl.applications.oracle.judge import find_symptoms
+from chaosctl.applications.oracle.judge import judge_trial
 from chaosctl.applications.oracle.rules.leftovers import Leftovers
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
 from chaosctl.applications.records.trials import Change
@@ -18,8 +18,8 @@ from tests.applications.oracle.test_recorded import judged_instances
 RECORDED_ELSEWHERE = {
     "_skipped_tokens": "fencing-token",
     "_resent_mails": "job-table",
-    "_error_path_rows": "refund-and-goods-bug",
     "_is_abort_decision": "xa-transfer-good",
+    "is_abort_evident": "saga-bug",
     "_is_barrier": "saga-bug",
     "_has_amount_back": "saga-bug",
 }
@@ -43,7 +43,7 @@ def verdict(symptoms):
 
 
 def test_the_number_of_special_cases_changes_only_on_purpose():
-    assert len(SPECIAL_CASES) == 26
+    assert len(SPECIAL_CASES) == 21
 
 
 @pytest.mark.parametrize(("owner", "name"), SPECIAL_CASES)
@@ -52,7 +52,7 @@ def test_each_special_case_decides_a_recorded_trial(owner, name, monkeypatch):
     is_property = isinstance(vars(owner)[name], property)
     monkeypatch.setattr(owner, name, False if is_property else lambda *_arguments: ())
     assert any(
-        verdict(find_symptoms(each.trial, reference)[1]) != verdict(each.symptoms)
+        verdict(judge_trial(each.trial, reference).symptoms) != verdict(each.symptoms)
         for reference, judgements in instances
         for each in judgements
     )

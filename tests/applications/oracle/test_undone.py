@@ -110,16 +110,13 @@ def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
     assert run.fault(left, OK).verdict() != "pass"
 
     with_room = run.fault([*left, ROOM], ERROR).judgement()
-    if usual in (XA, XA_WITH_AMOUNT, NUMBERED):  # All work is done then, and one column says otherwise.
-        assert with_room.symptom.columns in (["decisions.outcome"], ["transfers.outcome"], ["trips.state"])
-    else:
-        assert not with_room.symptom.doubt
-        assert with_room.ending == "neither"
+    assert not with_room.symptom.doubt
+    assert with_room.ending == "neither"
 
 
 @pytest.mark.parametrize(("usual", "left"), [(TCC, STARTED), (NUMBERED, new("trips", state=0))])
 def test_an_unfinished_state_fails_and_is_waited_for_after_the_retry(usual, left):
-    symptom = saga(usual).fault([left, *usual], ERROR, OK, written_after_fault=["trips"]).judgement().symptom
+    symptom = saga(usual).fault([left, *usual], ERROR, OK).judgement().symptom
     assert (symptom.kind, symptom.may_be_late, symptom.doubt) == ("unfinished", True, "")
 
 
@@ -135,23 +132,23 @@ def test_nothing_is_an_abort_until_the_unfinished_words_are_known():
 def test_a_second_row_with_an_odd_word_is_no_abort():
     usual = [new("payments", source="web")]
     assert saga(usual).fault([*usual, new("payments", source="retry")], ERROR, OK).verdict() != "pass"
-    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "bookkeeping?: payments"
+    assert saga(usual).fault([new("payments", source="retry")], OK).verdict() == "lost: payments"
 
 
 def test_the_state_may_be_in_an_old_row_that_a_retry_takes_up_again():
     run = saga([cart("paid", "paying"), ROOM])
     retried = run.fault([cart("paid", "failed", "paying", error=(None, "timed out")), ROOM], ERROR, OK)
-    assert retried.verdict() == "undone?: carts"
+    assert retried.declaring("carts.status", "hotels").judgement().symptom.choices == [["carts.error"]]
     assert retried.fault([cart("failed")], ERROR).verdict() == "pass"
     assert run.fault([cart("failed", credit=(50, 0))], ERROR).verdict() == "not undone: carts"
     assert run.fault([cart("paying")], ERROR).judgement().ending == "neither"
 
 
-def test_a_version_that_the_abort_has_raised_is_no_failure():
-    run = saga([BOOKED, at(2, changed("hotels", free=(9, 8), version=(1, 2)))])
-    assert run.fault([FAILED, changed("hotels", version=(1, 3))], ERROR).verdict() == "undone?: hotels"
+def test_a_version_that_the_abort_has_raised_is_only_to_review():
+    run = saga([BOOKED, at(2, changed("hotels", free=(9, 8), version=(1, 2)))]).declaring("trips", "hotels.free")
     retried = [FAILED, BOOKED, changed("hotels", free=(9, 8), version=(1, 4))]
-    assert run.fault(retried, ERROR, OK).verdict() == "undone?: hotels"
+    for trial in (run.fault([FAILED, changed("hotels", version=(1, 3))], ERROR), run.fault(retried, ERROR, OK)):
+        assert [each.choices for each in trial.judgement().symptoms] == [[["hotels.version"]]]
 
 
 def with_declined(usual, declined, answers, **fields):

@@ -72,7 +72,7 @@ class FakeInstance:
 def suspects_in(name):
     symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
     if name in QUESTIONS:
-        symptom = Symptom(kind="bookkeeping", title="More.", doubt="?", is_question=True, extra_tables=QUESTIONS[name])
+        symptom = Symptom(kind="doubled", title="More.", doubt="?", is_question=True, choices=[QUESTIONS[name]])
     suspect = Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=cause)
     return [suspect] if name in BUGS or name in QUESTIONS else []
 

@@ -19,6 +19,7 @@ CAUSE = "POST /pay/*, doubled: bank"
 TILL = f"""name = "till"
 settle = "200ms"
 recovery_timeout = "10s"
+expect.matters = ["*"]
 workload.scenario = ["sh", "-c", "curl -fsS -X POST $BASE_URL/pay/$CHAOSCTL_ID $BASE_URL/ship/$CHAOSCTL_ID"]
 
 [system.services.bank]

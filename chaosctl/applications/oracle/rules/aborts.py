@@ -14,7 +14,6 @@ from chaosctl.applications.records.trials import Change, ReferenceRun
 from chaosctl.applications.reference.comparison import (
     Comparison,
     Mismatch,
-    by_kind,
     kind_of,
     kinds_of,
     new_value,
@@ -57,17 +56,16 @@ class Attempt(NamedTuple):
         return self.is_acknowledged and not self.is_planned_abort
 
 
-def find_abort(mismatch: Mismatch, attempt: Attempt, comparison: Comparison) -> Abort | None:
+def find_abort(mismatch: Mismatch, attempt: Attempt) -> Abort | None:
     """Return the mismatch as an abort of this attempt, or None if nothing in it suggests an abort."""
     if len(mismatch.changes) > MAX_ROWS:
         return None
     statuses = attempt.statuses
-    retried = _rows_finished_by_retry(mismatch, statuses, comparison)
-    surplus, missing = mismatch.without(retried.changes)
+    surplus, missing = mismatch
     leftovers = Leftovers(surplus, statuses)
 
     has_evidence = leftovers.is_abort_likely if attempt.has_promised_success else leftovers.is_abort_possible
-    if not (has_evidence or any(statuses.was_aborted(row) for row in retried.surplus)):
+    if not has_evidence:
         return None
     if kinds_of(leftovers.possible_records) & kinds_of(missing):
         return None  # The attempt that should have succeeded has aborted too.
@@ -79,10 +77,12 @@ def find_abort(mismatch: Mismatch, attempt: Attempt, comparison: Comparison) -> 
     is_unrecorded = (attempt.has_promised_success or attempt.is_internal) and not leftovers.abort_records
     if has_unknown_status or is_unrecorded:
         doubtful = without_rows(surplus, wrong)
+    if doubtful and not leftovers.is_abort_likely:
+        return None  # An odd row alone, such as a log's entry about the error, is a plain difference.
     return Abort(
         wrong=Mismatch(wrong, missing),
-        doubtful=Mismatch(doubtful + retried.surplus, retried.missing),
-        description=_describe(surplus + retried.surplus, leftovers, statuses),
+        doubtful=Mismatch(doubtful, []),
+        description=_describe(surplus, leftovers, statuses),
         is_evident=leftovers.is_abort_evident,
         new_statuses=new_statuses,
     )
@@ -110,21 +110,6 @@ def _describe(rows: list[Change], leftovers: Leftovers, statuses: Statuses) -> s
             text += f", but without {planned.describe(lacking, with_amounts=False)}"
         texts.append(text)
     return min(texts, key=len)
-
-
-def _rows_finished_by_retry(mismatch: Mismatch, statuses: Statuses, comparison: Comparison) -> Mismatch:
-    """Return the rows that end as expected, apart from a trace of the failed attempt such as `last_error`."""
-    retried = Mismatch([], [])
-    is_bookkeeping = Leftovers([], statuses).is_bookkeeping
-    for expected in mismatch.missing:
-        unpaired = by_kind(without_rows(mismatch.surplus, retried.surplus))
-        for actual in unpaired[kind_of(expected)]:
-            paths = comparison.different_paths(actual, expected)
-            if is_bookkeeping(actual, paths) and not statuses.maybe_aborted_paths(actual):
-                retried.surplus.append(actual)
-                retried.missing.append(expected)
-                break
-    return retried
 
 
 def _new_statuses(leftovers: Leftovers, statuses: Statuses) -> Iterator[tuple[str, str]]:

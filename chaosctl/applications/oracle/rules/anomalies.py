@@ -4,9 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from chaosctl.applications.oracle.rules.endings import Ending
+from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff
 from chaosctl.applications.records.trials import Change
-from chaosctl.applications.reference.comparison import Mismatch
+from chaosctl.applications.reference.comparison import Comparison, Mismatch
+from chaosctl.applications.reference.names import differing_names, name_of
 
 SymptomKind = Literal[
     "harms others",
@@ -24,12 +25,8 @@ SymptomKind = Literal[
     "refused",
     "hangs",
     # Questions.
-    "bookkeeping",
     "touches others",
     "undone",
-    "extra",
-    "instead",
-    "differs",
     "varies more",
     "other trait",
     "claims work",
@@ -73,8 +70,19 @@ class Anomaly(NamedTuple):
     ending: Ending = Ending.NO_FAULT
     expected: Sequence[Change] = ()
     """All changes of the `ending` with which the rows were compared."""
+    other_endings: Sequence[EndingDiff] = ()
+    """The endings that the trial may as well have missed, so that a report must show those differences too."""
+    column: str = ""
+    """The one path of the `rows` that is wrong, if a comparison of them would not show it."""
     cell: tuple[Change, str] | None = None
     """The row and the path of a value that the title quotes."""
     details: Sequence[str] = ()
     doubt: str = ""
     """Why the evidence is not conclusive."""
+
+    def names(self, comparison: Comparison) -> list[str]:
+        """Return the tables and columns that differ, as `[expect]` names them."""
+        if self.column:
+            return [name_of(self.rows.surplus[0], self.column)]
+        mismatches = self.rows, *(diff.wrong for diff in self.other_endings)
+        return sorted({name for rows in mismatches for name in differing_names(rows, comparison)})

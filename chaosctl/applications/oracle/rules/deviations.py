@@ -80,35 +80,17 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
     all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
     tables = analysis.in_write_order(tables_of(mismatch.changes))
 
-    ranked, extra_rows, without_amount = [], [], []
+    ranked = []
     for kind in sorted(kinds_of(mismatch.changes)):
-        store, table, verb = kind
+        store, table, _verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
         expected_rows = comparison.comparable(all_expected[kind]) or rows.missing
         for deviation in _in_one_kind(rows, expected_rows, len(all_actual[kind]), comparison):
             is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
             is_only_other_value = len(rows.surplus) == len(rows.missing) and deviation.trend == "other"
-            may_log_attempts = len(rows.surplus) > len(rows.missing) and analysis.may_be_log(table)
-            rank = (
-                may_log_attempts,
-                get_args(Store).index(store),
-                not is_doubled,
-                is_only_other_value,
-                tables.index(table),
-            )
+            rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
             ranked.append((rank, deviation))
-            if (store, verb) == ("table", "new") and len(rows.surplus) > len(rows.missing) and not analysis.trial.race:
-                extra_rows.append(deviation)
-                if not any(_has_amount(row, comparison) for row in rows.surplus):
-                    without_amount.append(deviation)
-    deviations = [deviation for _rank, deviation in sorted(ranked, key=lambda pair: pair[0])]
-
-    # After a fault, extra rows may only log the attempts. So they follow lost work, and doubled amounts or calls.
-    maybe_logs = extra_rows if any(each.trend == "less" for each in deviations) else without_amount
-    harms = [each for each in deviations if each.trend != "other" and each not in maybe_logs]
-    if harms and deviations[0] in maybe_logs:
-        deviations.sort(key=lambda each: each not in harms)
-    return deviations
+    return [deviation for _rank, deviation in sorted(ranked, key=lambda pair: pair[0])]
 
 
 def wrong_values_at(path: str, rows: Mismatch, comparison: Comparison) -> WrongValues:
@@ -131,10 +113,6 @@ def readable_paths(change: Change, comparison: Comparison) -> list[str]:
 def projected_at(path: str, rows: list[Change], comparison: Comparison) -> list[object]:
     """Return what is compared at a path of each row, such as its value or its step."""
     return [comparison.project(row).get(path, ABSENT) for row in rows]
-
-
-def _has_amount(row: Change, comparison: Comparison) -> bool:
-    return any(row.step_at(path) for path in readable_paths(row, comparison))
 
 
 def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison: Comparison) -> Sequence[Deviation]:

@@ -3,16 +3,18 @@
     proven          The trial fails.
     in doubt        The evidence is not conclusive, for example because work may still come. The verdict is "unknown".
     a question      The evidence is conclusive, but only the user knows whether the application is meant to do this.
+                    A difference to review (`review.py`) is such a question.
 
 `wording/symptoms.py` puts the diagnosis into words, and changes nothing about it.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
-from chaosctl.applications.oracle.rules.endings import TrialAnalysis
+from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import Harm, harm_of
 from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
 from chaosctl.applications.records.trials import Trial
@@ -37,25 +39,31 @@ class Diagnosis(NamedTuple):
     """Whether something runs in the background that could have done that work after the wait."""
     doubt: str
     """Why the evidence is not conclusive, or "" if it is."""
+    choices: list[list[str]]
+    """Those of its `Review`, if it is one."""
 
     @property
     def is_question(self) -> bool:
-        """Whether the user must decide. Nobody is asked about evidence that is in doubt."""
-        return bool(self.anomaly.type.question) and not self.doubt
+        """Whether the user must decide. Evidence that is in doubt is asked about only if `ignore` would settle it."""
+        return bool(self.choices or (self.anomaly.type.question and not self.doubt))
 
     @property
     def is_proven(self) -> bool:
         return not (self.doubt or self.is_question)
 
 
-def diagnose(anomaly: Anomaly, analysis: TrialAnalysis) -> Diagnosis:
+def diagnose(anomaly: Anomaly, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
+    if partial_work:
+        anomaly = anomaly._replace(other_endings=[*partial_work, *anomaly.other_endings])
     harm = Harm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
+    # A refund in place of the goods and one beside them get two kinds, so that one key does not accept both.
+    is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
     may_be_late = _may_be_late(anomaly)
     return Diagnosis(
         anomaly=anomaly,
-        kind=_refined_kind("lost" if partial_work else anomaly.type.kind, harm, analysis),
+        kind=_refined_kind("lost" if is_left_by_failure else anomaly.type.kind, harm, analysis),
         harm=harm,
         subjects=list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes)),
         deviations=deviations,
@@ -63,6 +71,7 @@ def diagnose(anomaly: Anomaly, analysis: TrialAnalysis) -> Diagnosis:
         may_be_late=may_be_late,
         may_need_longer_deadline=may_be_late and _has_background_work(analysis),
         doubt=anomaly.doubt or _doubt_about_data(anomaly, deviations, analysis.trial),
+        choices=list(choices),
     )
 
 
@@ -70,8 +79,8 @@ def diagnose(anomaly: Anomaly, analysis: TrialAnalysis) -> Diagnosis:
 
 
 def _deviations(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Deviation]:
-    if anomaly.type is invariants.SAME_VALUE:
-        return [wrong_values_at(str(anomaly.facts["path"]), anomaly.rows, analysis.comparison)]
+    if anomaly.column:
+        return [wrong_values_at(anomaly.column, anomaly.rows, analysis.comparison)]
     return deviations_of(anomaly.rows, anomaly.expected, analysis)
 
 
@@ -96,7 +105,7 @@ def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis)
 
 
 def _may_be_late(anomaly: Anomaly) -> bool:
-    if anomaly.type.kind in ("differs", "varies more"):
+    if anomaly.type.kind == "varies more":
         return bool(anomaly.rows.missing)
     return anomaly.type.kind in ("lost", "not undone", "unfinished")
 

@@ -25,7 +25,7 @@ from chaosctl.applications.oracle.rules.statuses import Statuses
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, is_like
-from chaosctl.applications.reference.comparison import Mismatch, without_rows
+from chaosctl.applications.reference.comparison import Mismatch, kind_of
 
 HELD, OTHER = 0, 1
 """The positions of the two requests of a race, and of their answers."""
@@ -52,7 +52,7 @@ class EndingDiff(NamedTuple):
     """All changes of that ending."""
     wrong: Mismatch
     doubtful: Mismatch
-    """The differences that only the user can judge."""
+    """What an abort has left that may or may not be a compensation."""
     remarks: list[str]
     """What was tolerated, if it is worth a mention."""
     abort: Abort | None = None
@@ -64,10 +64,6 @@ class EndingDiff(NamedTuple):
     @property
     def is_match(self) -> bool:
         return not self.mismatch.changes
-
-    @property
-    def wrong_stores(self) -> set[str]:
-        return {change.store for change in self.wrong.changes}
 
     def distance(self) -> tuple[int, ...]:
         """Return a key that sorts the closest ending first."""
@@ -86,10 +82,9 @@ class TrialAnalysis:
         self.warm_up = reference.warm_up
         self.request = self.warm_up.request(trial.requests[0])
         self.scope = reference.scope(trial.requests)
-        self.is_retried = not trial.race and len(trial.answers) > 1
         self.may_cause_retry = bool(trial.has_broken_something or trial.until or trial.hold.timed_out_call)
         """Whether the programs have a reason to try their work again. A plain race gives them none."""
-        self.comparison = self.scope.comparison("twice" if self.is_retried else trial.race)
+        self.comparison = self.scope.comparison("twice" if self.trial.is_retried else trial.race)
         self.actual = self.scope.own(trial.changes)
         """The changes that the requests of the trial have made."""
 
@@ -109,11 +104,8 @@ class TrialAnalysis:
         if all(self.has_failed):
             endings.append((Ending.NOTHING, []))
         diffs = [self._diff_from(ending, changes) for ending, changes in endings]
-        are_keys_right_for_some_ending = any("redis" not in diff.wrong_stores for diff in diffs)
-        if are_keys_right_for_some_ending:
-            diffs = [_with_redis_in_doubt(diff) for diff in diffs]
         diffs.sort(key=EndingDiff.distance)
-        if diffs[0].is_match:
+        if diffs[0].is_match or self._has_all_work(diffs[0]):
             return diffs
 
         with_abort = [*self._diffs_with_abort(), *self._diffs_with_early_cancellation()]
@@ -135,34 +127,21 @@ class TrialAnalysis:
         return TrialAnalysis(self.trial, self.reference.ignoring(names))
 
     def diff(self, ending: Ending, actual: list[Change], expected: list[Change]) -> EndingDiff:
-        """Return the differences between two lists of changes, sorted into wrong and doubtful by `tolerances.py`."""
+        """Return the differences between two lists of changes, without those that `tolerances.py` explains."""
         surplus, missing = self.comparison.mismatch(actual, expected)
         written_at_restart = self.reference.restarts.get(self.trial.fault.failed_service, [])
         surplus = self.comparison.subtract(surplus, self.scope.own(written_at_restart))
 
         tolerances = Tolerances(self.trial, expected, self.warm_up, self.scope, self.comparison)
         mismatch, remarks = tolerances.without_tolerated(Mismatch(surplus, missing))
-        wrong = tolerances.without_doubtful(mismatch)
-        for row in without_rows(mismatch.surplus, wrong.changes):
-            if not row.expires and self.unfinished_paths(row):  # A row that stays "trying" leaves no doubt.
-                wrong.surplus.append(row)
-        return EndingDiff(ending, expected, wrong, doubtful=mismatch.without(wrong.changes), remarks=remarks)
+        return EndingDiff(ending, expected, mismatch, doubtful=Mismatch([], []), remarks=remarks)
 
     def baseline(self, requests: Sequence[str], race: str | None = None) -> ReferenceRun | None:
         """Return the reference run of these requests that is valid for this trial."""
         return self.reference.baseline(requests, race, self.trial.injection.reference_run_count)
 
-    def is_append_only(self, table: str) -> bool:
-        """Return whether the programs only insert into a table, in this trial too, and never read it."""
-        rows = [row for row in self.trial.changes if row.table == table]
-        return all(row.is_only_inserted for row in rows) and self.reference.is_append_only(table)
-
-    def may_be_log(self, table: str) -> bool:
-        """Return whether a report should name a table after the others."""
-        return self.is_append_only(table) and not self.reference.matters(table)
-
     def in_write_order(self, tables: Iterable[str]) -> list[str]:
-        """Return each table once: the main work first, which is no log and mostly precedes other writes."""
+        """Return each table once: the main work first, which mostly precedes other writes."""
         written = []
         for request in self.trial.requests:
             for message in self.warm_up.request(request).messages:
@@ -171,7 +150,7 @@ class TrialAnalysis:
         def first_write(table: str) -> int:
             return next((number for number, name in enumerate(written) if is_among(table, [name])), len(written))
 
-        return sorted(set(tables), key=lambda table: (self.may_be_log(table), first_write(table), table))
+        return sorted(set(tables), key=lambda table: (first_write(table), table))
 
     def _diff_from(self, ending: Ending, changes: list[Change]) -> EndingDiff:
         return self.diff(ending, self.actual, self.scope.own(changes))
@@ -185,7 +164,7 @@ class TrialAnalysis:
         if once := self.baseline([name]):
             ending = Ending.ONCE if race else Ending.NO_FAULT
             yield ending, once.changes
-        may_count_twice = self.is_retried and not self.request.is_idempotent
+        may_count_twice = self.trial.is_retried and not self.request.is_idempotent
         if may_count_twice and (twice := self.baseline([name, name], "twice")):
             yield Ending.TWICE, twice.changes
 
@@ -286,6 +265,14 @@ class TrialAnalysis:
                 return paths
         return []
 
+    def is_done(self, row: Change) -> bool:
+        return any(statuses.is_done(row) for statuses in self.statuses.values())
+
+    def _has_all_work(self, diff: EndingDiff) -> bool:
+        """Return whether only values differ, in rows that are done. Then nothing has aborted."""
+        surplus, missing = diff.wrong
+        return sorted(map(kind_of, surplus)) == sorted(map(kind_of, missing)) and all(map(self.is_done, surplus))
+
     def _diffs_with_abort(self) -> Iterator[EndingDiff]:
         candidates = list(self._abort_candidates())
         # If the work of each success is there, it must not be offset against what a failed attempt has left.
@@ -294,7 +281,7 @@ class TrialAnalysis:
         for attempt, diff in candidates:
             if are_successes_complete and attempt.has_promised_success:
                 continue
-            abort = find_abort(diff.mismatch, attempt, self.comparison)
+            abort = find_abort(diff.mismatch, attempt)
             if abort is None:
                 continue
             # The user may accept these leftovers after an error, and still not in the following two cases.
@@ -357,22 +344,8 @@ class TrialAnalysis:
                 yield _with_abort(diff, abort)._replace(remarks=[*diff.remarks, remark])
 
 
-def _with_redis_in_doubt(diff: EndingDiff) -> EndingDiff:
-    """Return the diff with all differences as doubtful if only Redis keys are wrong, and otherwise as it is.
-
-    Redis shares no transaction with the database, so it may count an attempt that was rolled back. That is harmless
-    for a rate limit and a bug for a stock, and only the user knows which it is.
-    """
-    if diff.wrong_stores != {"redis"}:
-        return diff
-    return diff._replace(wrong=Mismatch([], []), doubtful=diff.mismatch)
-
-
 def _with_abort(diff: EndingDiff, abort: Abort) -> EndingDiff:
-    """Return the diff with the grades of the abort, except that a Redis key that was only doubtful stays so."""
-    wrong = abort.wrong.without(row for row in diff.doubtful.changes if row.store == "redis")
-    doubtful_keys = abort.wrong.without(wrong.changes)
-    return diff._replace(wrong=wrong, doubtful=abort.doubtful.plus(doubtful_keys), abort=abort)
+    return diff._replace(wrong=abort.wrong, doubtful=abort.doubtful, abort=abort)
 
 
 def _explains_more(with_abort: EndingDiff, without_abort: EndingDiff) -> bool:

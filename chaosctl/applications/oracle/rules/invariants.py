@@ -24,28 +24,27 @@ RETRY_STATUSES = ("408", "409", "423", "425", "429")
 Invariant = Callable[[TrialAnalysis], Anomaly | None]
 
 
-def find_anomalies(analysis: TrialAnalysis) -> Iterator[Anomaly]:
+def find_anomalies(groups: list[list[Invariant]], analysis: TrialAnalysis) -> Iterator[Anomaly]:
     """Yield the first violation in each group of invariants, because later ones would show the same damage again."""
-    for group in _invariants_for(analysis.trial):
+    for group in groups:
         for invariant in group:
             if anomaly := invariant(analysis):
                 yield anomaly
                 break
 
 
-def _invariants_for(trial: Trial) -> Iterator[list[Invariant]]:
-    """Yield the groups of invariants that apply to a trial."""
+def invariants_by_topic(trial: Trial) -> Iterator[list[list[Invariant]]]:
+    """Yield the groups of invariants that apply to a trial. Those that look at the same rows come together."""
     if trial.in_doubt:  # The data is undecided then, and the transaction's locks may block any request.
-        yield [no_transaction_in_doubt]
+        yield [[no_transaction_in_doubt]]
     else:
-        yield [calls_time_out, application_recovers]
+        yield [[calls_time_out, application_recovers]]
         if tests_data(trial):
-            yield [no_collateral_writes]
-            yield _invariants_of_own_work(trial)
-            yield [no_doubtful_changes]
-            yield [row_counts_within_range]
-    yield [later_requests_unaffected]
-    yield [scenario_passes]
+            yield [[no_collateral_writes]]
+            yield [_invariants_of_own_work(trial), [no_doubtful_abort]]
+            yield [[row_counts_within_range]]
+    yield [[later_requests_unaffected]]
+    yield [[scenario_passes]]
 
 
 def _invariants_of_own_work(trial: Trial) -> list[Invariant]:
@@ -74,6 +73,7 @@ TOO_LITTLE = AnomalyType("lost", "{sent}: {difference}")
 UNFINISHED = AnomalyType("unfinished", "{sent}: {table}.{path} stays {cell_value}. {difference}")
 NOT_UNDONE = AnomalyType("not undone", "{sent}: {gave_up}, but {difference}")
 NO_REFERENCE = AnomalyType("lost", "{sent}: it has no reference runs.")
+OF_OWN_WORK = (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE)
 
 
 def changes_match_an_ending(analysis: TrialAnalysis) -> Anomaly | None:
@@ -84,10 +84,11 @@ def changes_match_an_ending(analysis: TrialAnalysis) -> Anomaly | None:
     closest = analysis.closest
     if closest is None:
         return Anomaly(NO_REFERENCE, doubt="They are lost.")
-    if not closest.wrong.changes:
-        return None
+    return difference_from(closest, analysis) if closest.wrong.changes else None
 
-    # The invariant is violated. The rest only chooses the best description.
+
+def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> Anomaly:
+    """Return the anomaly that best describes how a trial has missed an ending."""
     is_too_much = _is_too_much(closest.wrong, analysis)
     if is_too_much or closest.abort:
         for row in closest.wrong.surplus:
@@ -141,45 +142,18 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
     return True
 
 
-BOOKKEEPING = AnomalyType(
-    "bookkeeping",
-    "{sent}: {difference}",
-    "Is each of these only bookkeeping, such as a count of attempts, the name of a worker or an audit log?",
-)
-"""Takes the place of those anomalies if `bookkeeping.py` finds such tables or columns."""
-
 DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: {gave_up}, and left {leftovers}.", "Is that a right way to give up?")
-DIFFERENT_ROWS = AnomalyType("differs", "{sent}: {difference}", "Is it harmless if {subjects} ends like that?")
-ROWS_INSTEAD = AnomalyType(
-    "instead", "{sent}: {difference}", "The request did nothing else. May it leave that in {subjects}?"
-)
-EXTRA_ROWS = AnomalyType(
-    "extra", "{sent}: {difference}", "May the request leave that in {subjects}, beside its usual work?"
-)
 
 
-def no_doubtful_changes(analysis: TrialAnalysis) -> Anomaly | None:
-    """No change is one that only the user can judge.
-
-    `Tolerances.without_doubtful` and `endings._with_redis_in_doubt` decide that, or after an abort `find_abort`.
-    """
+def no_doubtful_abort(analysis: TrialAnalysis) -> Anomaly | None:
+    """An abort leaves nothing that only the user can judge, which `find_abort` decides."""
     closest = analysis.closest
-    if closest is None or not closest.doubtful.changes:
+    if closest is None or closest.abort is None or not closest.doubtful.changes:
         return None
-    facts = {}
-    if closest.abort:
-        if closest.wrong.changes:
-            return None  # No answer of the user could make this abort right.
-        anomaly_type = DOUBTFUL_ABORT
-        facts["leftovers"] = closest.abort.description
-    elif closest.doubtful.missing:
-        anomaly_type = DIFFERENT_ROWS
-    elif closest.ending is Ending.NOTHING:
-        # A refund in place of the goods and one beside them have two keys, so that one answer does not hide both.
-        anomaly_type = ROWS_INSTEAD
-    else:
-        anomaly_type = EXTRA_ROWS
-    return Anomaly(anomaly_type, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
+    if closest.wrong.changes:
+        return None  # No answer of the user could make this abort right.
+    facts = {"leftovers": closest.abort.description}
+    return Anomaly(DOUBTFUL_ABORT, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
 
 
 CLAIMS_WORK = AnomalyType(
@@ -198,7 +172,7 @@ def success_implies_work(analysis: TrialAnalysis) -> Anomaly | None:
     last = analysis.trial.answers[-1]
     answers_to_repeat = [run.answers[1] for run in analysis.reference.runs_of([request.name, request.name], "twice")]
     # If "done already" has the status of a success, as in GraphQL, it looks like any other error.
-    says_done_already = analysis.is_retried and last.status != request.status and is_like(last, answers_to_repeat)
+    says_done_already = analysis.trial.is_retried and last.status != request.status and is_like(last, answers_to_repeat)
     if says_done_already or analysis.ends_with_other_success:
         return Anomaly(CLAIMS_WORK, ["answers"])
     return None
@@ -290,7 +264,7 @@ def generated_values_unique(analysis: TrialAnalysis) -> Anomaly | None:
             continue
         has_more_repeats = _count_repeats(path, actual) > _count_repeats(path, expected)
         if has_more_repeats and _is_generated(kind, path, analysis.comparison):
-            return Anomaly(SAME_VALUE, facts={"path": path}, rows=Mismatch(actual, expected), ending=Ending.SERIAL)
+            return Anomaly(SAME_VALUE, column=path, rows=Mismatch(actual, expected), ending=Ending.SERIAL)
     return None
 
 
@@ -452,7 +426,7 @@ def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
     return is_among(row.table, analysis.warm_up.polled)
 
 
-LATER_WRONG = AnomalyType("stays wrong", "After a fault in {request}, later requests go wrong: {difference}")
+LATER_WRONG = AnomalyType("stays wrong", "After a fault in {request}, later requests differ: {difference}")
 
 
 def later_requests_unaffected(analysis: TrialAnalysis) -> Anomaly | None:
@@ -460,7 +434,7 @@ def later_requests_unaffected(analysis: TrialAnalysis) -> Anomaly | None:
     diff = analysis.later_diff
     if diff is None or diff.is_match:
         return None
-    return Anomaly(LATER_WRONG, rows=diff.wrong if diff.wrong.changes else diff.doubtful, expected=diff.expected)
+    return Anomaly(LATER_WRONG, rows=diff.wrong, expected=diff.expected)
 
 
 # Liveness, and the user's own assertions. The runner measures these, in the module that each docstring names.
@@ -528,4 +502,6 @@ def scenario_passes(analysis: TrialAnalysis) -> Anomaly | None:
     output = analysis.trial.scenario.failure_output
     if output is None:
         return None
-    return Anomaly(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output)
+    pending = analysis.trial.waiting.pending
+    doubt = f"It may have looked too early: {pending}. {LATE_ADVICE}" if pending else ""
+    return Anomaly(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output, doubt=doubt)

@@ -83,23 +83,18 @@ class Leftovers:
         if row.verb == "gone" or self._statuses.unfinished_paths(row):
             return Grade.WRONG  # A deleted row was not restored, or a step was left on its way.
         if row.verb == "changed":
-            return self._grade_update(row)
+            has_only_status = row.cells.keys() <= set(self._statuses.aborted_paths(row))
+            return Grade.DOUBTFUL if has_only_status else Grade.WRONG  # An old row is not as before.
         return self._grade_new_row(row)
 
     def _grade_abort_record(self, row: Change) -> Grade:
-        moved_numbers = [path for path, (old, _new) in row.cells.items() if isinstance(old, float)]
-        if not all(self._may_be_version(row, path) for path in moved_numbers):
+        if any(isinstance(old, float) for old, _new in row.cells.values()):
             return Grade.WRONG  # The row says "aborted", but one of its amounts has moved.
         # A second status may name the step at which the transaction gave up, or say that the money is still taken.
         has_second_status = self._has_unfinished_text(row) or self._statuses.done_paths(row)
-        if moved_numbers or has_second_status or self._may_be_failed_refund(row):
+        if has_second_status or self._may_be_failed_refund(row):
             return Grade.DOUBTFUL
         return Grade.RIGHT
-
-    def _grade_update(self, row: Change) -> Grade:
-        """Return WRONG if an old row is not as before, such as a balance, unless it differs only in bookkeeping."""
-        paths = row.cells.keys() - self._statuses.aborted_paths(row)
-        return Grade.DOUBTFUL if self.is_bookkeeping(row, paths) else Grade.WRONG
 
     def _grade_new_row(self, row: Change) -> Grade:
         if amount_paths := self._ledger_amounts(row):
@@ -162,27 +157,6 @@ class Leftovers:
             return True
         # With an amount it may be a refund, unless a success also writes the row first and its decision later.
         return all(None in regular[0].passed.get(path, ()) for path in statuses.aborted_paths(row))
-
-    def is_bookkeeping(self, row: Change, paths: Iterable[str]) -> bool:
-        """Return whether each of these cells is only a time, the text of an error, or a version number."""
-        regular_paths = {path for each in self._regular_like(row) for path in each.cells}
-        success_changes_more = len(regular_paths) > len(row.cells)  # Otherwise, a time may be the work itself.
-        for path in paths:
-            old, new = row.cells.get(path, (None, None))
-            is_error_text = isinstance(new, str) and not old and path not in regular_paths
-            is_timestamp = isinstance(new, Moment) and (path not in regular_paths or success_changes_more)
-            if not (is_error_text or is_timestamp or self._may_be_version(row, path)):
-                return False
-        return True
-
-    def _may_be_version(self, row: Change, path: str) -> bool:
-        """Return whether a number has risen that a success raises by one with each write to the rest of its row."""
-        for regular in self._regular_like(row):
-            has_other_values = len(list(values_in(regular))) > 1
-            write_count = 1 + len(regular.passed.get(path, ()))
-            if has_other_values and regular.step_at(path) == write_count:
-                return row.step_at(path) > 0
-        return False
 
     # Compensation by new rows and calls.
 
@@ -247,14 +221,11 @@ class Leftovers:
         undone = []
         for regular in self._statuses.done_rows:
             is_in_same_commit = regular.stage in stages and regular.table != row.table
-            if is_in_same_commit and all(self._is_undone(each) for each in self._work_like(regular)):
+            if is_in_same_commit and all(
+                each.verb != "changed" and self._may_be_compensated(each) for each in self._work_like(regular)
+            ):
                 undone.append(regular)
         return undone
-
-    def _is_undone(self, row: Change) -> bool:
-        if row.verb == "changed":
-            return self.is_bookkeeping(row, row.cells)
-        return self._may_be_compensated(row)
 
     # Regular rows that an abort may keep.
 

@@ -141,16 +141,12 @@ def _may_worker_finish(first_attempt: TrialAnalysis) -> bool:
     """Return whether a worker may do the rest, because the fault came after the last commit of the API."""
     if not first_attempt.request.is_async:
         return False
-    when = first_attempt.trial.fault.trigger
-    if when is None:
-        return True
-    hit = when.source, when.dest, when.message, when.nth
     has_later_commit = False
     for message in reversed(first_attempt.request.messages):
         is_call_of_api = not message.is_answer and first_attempt.warm_up.role_of(message.source) == "api"
         if is_call_of_api and message.commits:
             has_later_commit = True
-        if (message.source, message.dest, message.label, message.nth) == hit:
+        if message.triggers(first_attempt.trial.fault):
             return not has_later_commit
     return True
 

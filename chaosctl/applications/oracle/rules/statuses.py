@@ -64,6 +64,15 @@ class Statuses:
         paths = [path for path, text in _texts_in(row) if text in self.done_values[row.table, path]]
         return [path for path in paths if self.is_status_column(row, path)]
 
+    def is_done(self, row: Change) -> bool:
+        """Return whether each status of a row says done, or without a status, whether all later writes have come."""
+        if paths := self.usual_status_paths(row):
+            return set(paths) <= set(self.done_paths(row))
+        later = [
+            path for table, path in self._replaced_in_runs if table == row.table and self.usually_passed(row, path)
+        ]
+        return bool(later) and all(new_value(row, path) not in self.usually_passed(row, path) for path in later)
+
     def unfinished_paths(self, row: Change) -> list[str]:
         """Return the paths at which a row has a value that should have been replaced, such as "trying"."""
         paths = []
@@ -118,13 +127,6 @@ class Statuses:
     def was_done(self, row: Change, path: str) -> bool:
         """Return whether a cell had the value for done before it got its last one."""
         return not self.done_values[row.table, path].isdisjoint(row.passed.get(path, ()))
-
-    def was_aborted(self, row: Change) -> bool:
-        """Return whether a row had recorded an abort, before a retry took it up again."""
-        for path, values in row.passed.items():
-            if any(is_text(value) and self._means_aborted((row.table, path), value) for value in values):
-                return True
-        return False
 
     def _means_aborted(self, column: Column, value: Cell) -> bool:
         done = self.done_values[column]

@@ -1,11 +1,7 @@
-"""Which differences between a trial and a reference run are no proof of a bug?
-
-    tolerated    The recording shows that it is harmless, such as a cache that is empty.
-    doubtful     Only the user can tell. A new row may be the log of an error, or a refund beside delivered goods.
-    wrong        All that no rule here takes away.
+"""Which differences from a reference run does the recording show to be harmless? An empty cache is one.
 
 Each rule is one method, which yields the changes that it explains. A rule stays only while it decides a recorded trial
-of a running program (tests/applications/oracle/test_special_cases.py). `bookkeeping.py` asks about logs and columns.
+of a running program (tests/applications/oracle/test_special_cases.py). The user decides on all other differences.
 """
 
 from collections.abc import Callable, Iterator
@@ -17,13 +13,11 @@ from chaosctl.applications.reference.comparison import (
     Comparison,
     Mismatch,
     by_kind,
-    cells_at,
     kind_of,
     kinds_of,
     new_value,
     tables_of,
 )
-from chaosctl.applications.reference.rows import CALL_LABEL
 
 MAX_DRAWN_TOKENS = 1000
 
@@ -58,17 +52,21 @@ class Tolerances:
                     remarks.append(remark.format(", ".join(sorted(tables_of(tolerated)))))
         return mismatch, remarks
 
-    def without_doubtful(self, mismatch: Mismatch) -> Mismatch:
-        """Return the differences that are wrong for certain."""
-        for rule in (self._expiring_keys, self._error_path_rows):
-            mismatch = mismatch.without(rule(mismatch))
-        return mismatch
-
-    # Tolerated differences.
+    # The rules.
 
     def _short_lived_keys(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the keys that expire so soon that they may be gone by the end of a trial."""
-        return (change for change in self._expiring_keys(mismatch) if change.is_fleeting)
+        """Yield the keys that expire so soon that they may be gone by the end of a trial.
+
+        Two cases still count: a key that has lost its expiry, and a counter, such as a rate limit, that a race breaks.
+        """
+        wrong_keys = tables_of(change for change in mismatch.surplus if not change.expires)
+        if self.trial.race:
+            for actual, expected, _paths in self._pairs(mismatch):
+                if isinstance(new_value(actual, "value"), float) and isinstance(new_value(expected, "value"), float):
+                    wrong_keys.add(actual.table)
+        for change in mismatch.changes:
+            if change.expires and change.is_fleeting and change.table not in wrong_keys:
+                yield change
 
     def _empty_caches(self, mismatch: Mismatch) -> Iterator[Change]:
         """Yield the cache keys that are absent, or that are extra and will expire. A wrong value is not tolerated."""
@@ -148,48 +146,6 @@ class Tolerances:
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
         if trial.has_broken_something and not is_only_held:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
-
-    # Doubtful differences.
-
-    def _expiring_keys(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the keys that expire, because they may be caches or sessions.
-
-        Two cases stay wrong: a key that has lost its expiry, and a counter, such as a rate limit, that a race breaks.
-        """
-        wrong_keys = tables_of(change for change in mismatch.surplus if not change.expires)
-        if self.trial.race:
-            for actual, expected, _paths in self._pairs(mismatch):
-                if isinstance(new_value(actual, "value"), float) and isinstance(new_value(expected, "value"), float):
-                    wrong_keys.add(actual.table)
-        for change in mismatch.changes:
-            if change.expires and change.table not in wrong_keys:
-                yield change
-
-    def _error_path_rows(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the new rows and calls that only the handling of an error makes, such as an entry in an error log."""
-        answers = self.trial.answers
-        is_retry_refused = not self.trial.race and len(answers) > 1 and answers[-1].is_refusal
-        is_work_missing = mismatch.missing or not self.expected
-        if is_retry_refused and is_work_missing:
-            return  # There is no doubt then: the row is a lock that nobody releases.
-        for change in _extra_rows(mismatch):
-            if change.verb == "new" and self._is_unlike_reference_runs(change):
-                yield change
-
-    def _is_unlike_reference_runs(self, change: Change) -> bool:
-        """Return whether no reference run adds such a row, or it has a text that may be a reaction to the fault."""
-        kind = kind_of(change)
-        reference_rows = self.comparison.reference_rows(kind)
-        if not reference_rows:
-            return True
-        may_be_reaction = change.store == "mail" or is_among(change.table, self.trial.first_attempt.written_after_fault)
-        for path, (old, new) in change.cells.items():
-            if not (may_be_reaction or path == CALL_LABEL):
-                continue
-            is_compared_text = isinstance(new, str) and self.comparison.is_exact(kind, path)
-            if is_compared_text and (old, new) not in cells_at(path, reference_rows):
-                return True
-        return False
 
     # What the rules share.
 

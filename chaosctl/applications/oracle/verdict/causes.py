@@ -4,19 +4,21 @@ A trial that went wrong is a *suspect*, and suspects are grouped by their likely
 because a second finding costs only a repetition, whereas nobody sees a bug that hides in the finding of another.
 
 A cause has a name, and after a colon the tables, stubs or effects that are wrong. A key of `[expect.accept]` is
-narrower: it covers one kind of symptom for one request, or one link on which a program is stuck.
+narrower: it covers one kind of symptom for one request in the columns that it names, or one link on which a program is
+stuck.
 
     cause                                      key
-    POST /pay, race: revenue                   the same: whichever race, held wherever
+    POST /pay, race: revenue                   POST /pay, race: revenue.total
     missing: receipts                          POST /pay, lost: receipts
-    POST /pay, half done: receipts             the same: the request is not atomic, wherever it breaks
+    POST /pay, half done: receipts             POST /pay, half done: orders, receipts
     lost in a crash of broker: receipts        POST /pay, lost in a crash of broker: receipts
     stuck after reset between worker and db    the same
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
-from typing import get_args
+from itertools import chain
+from typing import NamedTuple, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -32,6 +34,7 @@ from chaosctl.applications.oracle.rules.harm import Harm
 from chaosctl.applications.oracle.wording.remedies import remedy_for
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of
+from chaosctl.applications.reference.names import is_inside, outermost
 from chaosctl.experiment.values import toml_text
 from chaosctl.services.experiment.validation.effects import MISSING_REASON
 
@@ -39,9 +42,6 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "lost": "missing",
     "hangs": "no timeout",
     "touches others": "touches others",
-    "extra": "extra",
-    "instead": "instead",
-    "differs": "differs",
     "varies more": "varies more",
 }
 """These often come from code that requests share, such as a feed or a log. So their cause names no request."""
@@ -71,9 +71,6 @@ class Cause(msgspec.Struct, frozen=True):
         return None
 
 
-BOOKKEEPING_CAUSE = Cause("bookkeeping")
-
-
 class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     """A trial that went wrong."""
 
@@ -94,14 +91,14 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
 def open_suspects(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> list[Suspect]:
     """Return the trial with its first symptom that is not accepted, so that an accepted one hides no other.
 
-    After a question about bookkeeping, the next symptom counts too, or it would be a surprise after the first answer.
+    After a difference to review, the next symptom counts too, or it would be a surprise after the first answer.
     """
     suspects = []
     for symptom in judgement.symptoms:
         suspect = suspect_of(judgement.trial, symptom, warm_up)
         if not suspect.key.accepted_as(accept):
             suspects.append(suspect)
-            if not symptom.names:
+            if not symptom.choices:
                 break
     return suspects
 
@@ -119,8 +116,6 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
             symptom = replace(symptom, details=[why_it_forgets, *symptom.details])
         cause = Cause(f"lost in a crash of {target}", subjects)
         key = Cause(f"{request}, {cause.name}", subjects)
-    elif symptom.kind == "bookkeeping":
-        cause = key = Cause(symptom.kind, frozenset(symptom.names))
     elif symptom.leftovers:
         cause = Cause(f"{route_of(trial.requests[0])}, undone")
         key = Cause(f"{request}, undone with {symptom.leftovers}")
@@ -132,6 +127,8 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
             cause = Cause(symptom.kind)
         elif symptom.kind in _SHARED_CAUSES:
             cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
+    if symptom.names and (key.subjects or is_lost_by_server):
+        key = Cause(key.name, frozenset(symptom.names))
     return Suspect(
         name=trial.name,
         request=request,
@@ -226,21 +223,48 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
     return groups
 
 
-def join_questions(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]]:
-    """Return the groups with one question for all that may be bookkeeping, and one for all ways to give up.
-
-    Neither hides a bug, because the first lists each column and table, and the second has a line for each ending.
-    """
+def join_aborts(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]]:
+    """Return the groups with one question for all ways to give up, which has a line to accept for each of them."""
     joined: defaultdict[Cause, list[Suspect]] = defaultdict(list)
     for cause, group in groups.items():
         for suspect in group:
-            if suspect.symptom.names:
-                joined[BOOKKEEPING_CAUSE].append(suspect)
-            elif suspect.symptom.is_question and suspect.symptom.leftovers:
-                joined[Cause("undone")].append(suspect)
-            else:
-                joined[cause].append(suspect)
+            is_abort = suspect.symptom.is_question and suspect.symptom.leftovers
+            joined[Cause("undone") if is_abort else cause].append(suspect)
     return joined
+
+
+class ReviewGroup(NamedTuple):
+    """The trials that one answer settles, whatever their requests. The first shows all names of that answer."""
+
+    ignore: list[str]
+    matters: list[str]
+    """The same names, and those of the other ways to explain the first trial, because it fails only if all matter."""
+    suspects: list[Suspect]
+
+
+def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
+    """Return the differences to review, so that each name is asked about once.
+
+    The plainest trials come first. A counter that differs in all trials then gets a group of its own, and a balance
+    that differs beside it in a few of them gets another, so that nobody ignores both with one line.
+    """
+    left = sorted((each for each in suspects if each.symptom.choices), key=_rank_in_group)
+    groups: list[ReviewGroup] = []
+    asked: list[str] = []
+
+    def open_choices(suspect: Suspect) -> list[list[str]]:
+        return [[name for name in names if not is_inside(name, asked)] for names in suspect.symptom.choices]
+
+    while left:
+        first = min(left, key=lambda each: (len(each.symptom.choices), len(open_choices(each)[0]), each.is_cut_short))
+        choices = open_choices(first)
+        counts = Counter(name for each in left for names in each.symptom.choices for name in names)
+        commonest = max(choices, key=lambda names: min(counts[name] for name in names))
+        asked += commonest
+        settled = [each for each in left if each is not first and not all(open_choices(each))]
+        groups.append(ReviewGroup(commonest, outermost(chain(*choices)), [first, *settled]))
+        left = [each for each in left if all(open_choices(each))]
+    return groups
 
 
 def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:
@@ -283,10 +307,10 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
     kind_by_harm = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind
     return (
         bool(symptom.doubt),
-        symptom.is_about_logs,  # A log must not take the headline from business data.
         worst_first.index(kind_by_harm),
         worst_first.index(symptom.kind),
         -len(symptom.subjects),
+        -len(symptom.names),
         isinstance(suspect.fault, HalfOpenTrial),
         suspect.name,  # This only makes the order stable.
     )

@@ -4,23 +4,23 @@ a suspect that is    becomes
 accepted             only a count, because `[expect.accept]` has its key
 confirmed            a *finding* with a regression test, because it went wrong again
 unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
-a question           a finding whose verdict is "unknown" until the user answers. Its repetition counts after a "no".
+a question           a finding whose verdict is "unknown" until the user answers.
+to review            the same. It is repeated too, so that the answer `expect.matters` finds it confirmed.
 """
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import chain
 
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import JudgedRun, Judgement
-from chaosctl.applications.oracle.rules.invariants import BOOKKEEPING
 from chaosctl.applications.oracle.verdict.causes import (
-    BOOKKEEPING_CAUSE,
     Cause,
+    ReviewGroup,
     Suspect,
     group_by_cause,
-    join_questions,
+    group_reviews,
+    join_aborts,
     keys_of,
     open_suspects,
     suspect_of,
@@ -30,10 +30,8 @@ from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
 from chaosctl.services.experiment.application_model import ApplicationExpect
 
-MAX_ROWS = 12
-
 IGNORE_FIRST = (
-    "Decide on the `ignore` line of this report first, and then run `chaosctl check`. The lines below may change, "
+    "Settle the differences to review first, and then run `chaosctl check`. The lines below may change, "
     "because they leave out the tables and columns that you ignore."
 )
 
@@ -47,34 +45,34 @@ def findings_of(
     """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
     in_plan, in_repetitions = _suspects(search, judged, expect.accept)
     repeated: dict[str, Suspect | None] = dict.fromkeys(_repeated_trials(search, judged))
-    repeated |= {each.name: each for each in in_repetitions if not each.symptom.names}
+    repeated |= {each.name: each for each in in_repetitions if not each.symptom.choices}
 
     accepted: Counter[str] = Counter()
     not_accepted = []
-    # A question is not corrected by its repetition. That may show other names, and the user must see them all.
-    questions = [each for each in in_plan if each.symptom.names]
-    questions += [each for each in in_repetitions if each.symptom.names and not each.key.accepted_as(expect.accept)]
-    for suspect in (*_after_repetitions([each for each in in_plan if not each.symptom.names], repeated), *questions):
+    # A difference to review is not corrected by its repetition. That may show other names, and the user must see all.
+    to_review = [each for each in in_plan if each.symptom.choices]
+    again = [each for each in in_repetitions if each.symptom.choices and not each.key.accepted_as(expect.accept)]
+    others = _after_repetitions([each for each in in_plan if not each.symptom.choices], repeated)
+    for suspect in (*others, *again, *to_review):
         if key := suspect.key.accepted_as(expect.accept):
             accepted[key] += 1
         else:
             not_accepted.append(suspect)
-    groups = join_questions(group_by_cause(not_accepted))
-    in_question = groups.pop(BOOKKEEPING_CAUSE, [])
+    groups = join_aborts(group_by_cause(each for each in not_accepted if not each.symptom.choices))
     findings = [_finding(cause, group, repeated, search) for cause, group in groups.items()]
 
-    failed = [group for group, finding in zip(groups.values(), findings, strict=True) if finding.verdict == "fail"]
-    if in_question := _without_known_damage(in_question, list(chain.from_iterable(failed))):
+    if reviews := group_reviews(not_accepted):
         for finding in findings:
             if finding.question:
                 finding.details.append(IGNORE_FIRST)
-        position = next((number for number, each in enumerate(findings) if each.question), len(findings))
-        findings.insert(position, _question(in_question, search, expect))
-    return sorted(findings, key=lambda finding: finding.verdict != "fail"), accepted
+        findings += [_review(group, search, expect) for group in reviews]
+    return sorted(
+        findings, key=lambda finding: (finding.verdict != "fail", bool(finding.question), not finding.ignore)
+    ), accepted
 
 
 def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
-    """Return how many trials were done, undone or neither. An abort is "unclear" until the user has answered."""
+    """Return how many trials were done, undone or neither. A trial is "unclear" until the user has answered."""
     by_name = {}
     for judgement in judgements:
         # A failover has two records with one name, and counts once. Its follow-up decides unless that is simply done.
@@ -85,7 +83,8 @@ def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Coll
     counts = Counter(done=0, undone=0, neither=0)
     for judgement in by_name.values():
         is_answered = judgement.ending == "unclear" and not open_suspects(judgement, warm_up, accept)
-        counts["undone" if is_answered else judgement.ending] += 1
+        if_answered = "neither" if any(each.choices for each in judgement.symptoms) else "undone"
+        counts[if_answered if is_answered else judgement.ending] += 1
     return dict(counts)
 
 
@@ -156,13 +155,13 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
         title=symptom.title,
         verdict="fail" if is_proven and not symptom.doubt else "unknown",
         cause=str(cause),
-        keys=keys_of(each for each in group if each.symptom.kind != "bookkeeping"),
+        keys=keys_of(group),
         question=symptom.doubt if symptom.is_question else "",
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
         details=[*symptom.details, *_doubts(first, group, repeated, search)],
         subjects=symptom.subjects,
-        rows=_rows(first),
+        rows=_rows(first, group),
         remedy=first.remedy,
         file=search.tests.get(first.name, ""),
         run=search.runs[first.run].path,
@@ -170,49 +169,20 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
     )
 
 
-def _question(group: list[Suspect], search: Search, expect: ApplicationExpect) -> Finding:
-    """Return the one question about bookkeeping, with both answers as whole values, because a file has one of each."""
-    tables = sorted({table for each in group for table in each.symptom.extra_tables})
-    columns = sorted({column for each in group for column in each.symptom.columns})
-    outside_tables = [column for column in columns if not column.startswith(tuple(f"{table}." for table in tables))]
-
-    again = {each.name: each for each in group if search.runs[each.run].repeats}
-    # The user answers for all trials, and so must see the lines of them all.
-    lines = {line.name: line for each in reversed(group) for line in each.symptom.differences}
+def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Finding:
+    """Return a difference to review. Both answers are whole values, because a file has one of each."""
+    first = group.suspects[0]
+    shown = replace(first, symptom=first.symptom.about(group.ignore))
+    shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)
     return replace(
-        _finding(BOOKKEEPING_CAUSE, group, again, search),
-        question=BOOKKEEPING.question,
-        ignore=[*expect.ignore, *tables, *outside_tables],
-        matters=[*expect.matters, *tables, *columns],
-        subjects=sorted({name for each in group for name in each.symptom.subjects}),
-        rows=[
-            ("", "in a trial", "expected"),
-            *sorted((each.name, each.actual, each.expected) for each in lines.values()),
-        ],
+        _finding(Cause("to review", frozenset(group.ignore)), [shown], {}, search),
+        keys=keys_of(group.suspects) if shows_all_columns else [],
+        question=f"Does the difference in {', '.join(group.ignore)} matter?",
+        ignore=[*expect.ignore, *group.ignore],
+        matters=[*expect.matters, *group.matters],
+        requests=_requests_of(group.suspects),
+        faults=list(dict.fromkeys(each.name for each in group.suspects)),
     )
-
-
-def _without_known_damage(questions: list[Suspect], failed: list[Suspect]) -> list[Suspect]:
-    """Return the questions without the tables and columns that a finding of the same request shows already."""
-    left = []
-    for suspect in questions:
-        known = [line for each in failed if each.request == suspect.request for line in each.symptom.differences]
-        symptom = suspect.symptom
-        known_tables = {line.table for line in known}.intersection(symptom.extra_tables)
-        known_columns = {line.name for line in known}.intersection(symptom.columns)
-        symptom = replace(
-            symptom,
-            extra_tables=[table for table in symptom.extra_tables if table not in known_tables],
-            columns=[column for column in symptom.columns if column not in known_columns],
-            differences=[
-                line
-                for line in symptom.differences
-                if line.table not in known_tables and line.name not in known_columns
-            ],
-        )
-        if symptom.names:
-            left.append(replace(suspect, symptom=symptom))
-    return left
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
@@ -241,7 +211,7 @@ def _requests_of(group: list[Suspect]) -> list[str]:
     return sorted({name for suspect in group for name in suspect.fault.requests})
 
 
-def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
+def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
     """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
     if symptom.leftovers or not symptom.differences:
@@ -253,4 +223,9 @@ def _rows(suspect: Suspect) -> list[tuple[str, str, str]]:
     else:
         when = "with the fault"
     heading = "", when, symptom.compared_with.lower()
-    return [heading, *((line.name, line.actual, line.expected) for line in symptom.differences[:MAX_ROWS])]
+    rows = {line.name: (line.name, line.actual, line.expected) for line in symptom.differences}
+    for other in group:  # The keys accept these trials too, so the user must see each of their columns.
+        if not other.key.subjects <= suspect.key.subjects:
+            for line in other.symptom.differences:
+                rows.setdefault(line.name, (f"{line.name} (in another trial)", line.actual, line.expected))
+    return [heading, *rows.values()]

@@ -62,6 +62,11 @@ class Difference(msgspec.Struct, frozen=True):
         sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
         return msgspec.structs.replace(self, sentence=sentence)
 
+    def against(self, ending: str) -> "Difference":
+        """Return this line for a table whose heading names another ending."""
+        sentence = _escaped(self.sentence.format(ending))
+        return msgspec.structs.replace(self, expected=f"{self.expected} ({ending.lower()})", sentence=sentence)
+
 
 def differences_of(deviations: Sequence[Deviation], comparison: Comparison) -> list[Difference]:
     """Return one line for each deviation."""

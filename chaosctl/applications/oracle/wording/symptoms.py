@@ -10,6 +10,7 @@ The template for all but the first part stands beside its invariant, in `rules/i
 """
 
 from collections.abc import Iterable
+from itertools import chain
 
 import msgspec
 
@@ -29,8 +30,11 @@ from chaosctl.applications.oracle.wording.differences import (
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.reference.names import is_inside
 
 DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
+
+REVIEW_QUESTION = "Does that difference matter?"
 
 
 class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -48,22 +52,23 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The ending in `differences`, such as "Without a fault"."""
     leftovers: str = ""
     """For a question about an abort: all that it leaves."""
-    columns: list[str] = []
-    extra_tables: list[str] = []
-    """For a question: it would go if `expect.ignore` had those columns and these tables (`rules/bookkeeping.py`)."""
-    is_about_logs: bool = False
-    """Whether each of its `subjects` may be a log."""
+    names: list[str] = []
+    """The tables and columns that differ, which a key of `[expect.accept]` must name."""
+    choices: list[list[str]] = []
+    """For a difference to review: each list of names with which `expect.ignore` would settle it (`rules/review.py`)."""
     may_be_late: bool = False
     """Whether work is missing that could still come."""
     doubt: str = ""
     """Why this may be no bug. Empty if it is proven."""
     is_question: bool = False
-    """Whether `doubt` asks the user. A yes means that the application is right."""
+    """Whether `doubt` asks the user."""
 
-    @property
-    def names(self) -> list[str]:
-        """What `expect.ignore` or `expect.matters` must name to answer it. Empty unless it asks about bookkeeping."""
-        return [*self.extra_tables, *self.columns]
+    def about(self, names: list[str]) -> "Symptom":
+        """Return this symptom with the differences in these tables and columns first, also in its title."""
+        tables = {line.table for line in self.differences if any(is_inside(name, [line.table]) for name in names)}
+        lines = sorted(self.differences, key=lambda line: (line.table not in tables, not is_inside(line.name, names)))
+        old, new = (each[0].sentence.format(self.compared_with) for each in (self.differences, lines))
+        return msgspec.structs.replace(self, title=self.title.replace(old, new), differences=lines)
 
 
 def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
@@ -81,6 +86,14 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
     if differences or trial.race:
         details += how_held(trial)
     details += absence_details(trial, is_repeated=anomaly.type is invariants.TOO_MUCH)
+    for diff in anomaly.other_endings:
+        shown = {line.name for line in differences}
+        differences += [
+            line.against(diff.ending) for line in _differences_from(diff, analysis) if line.name not in shown
+        ]
+    if diagnosis.choices and diagnosis.doubt:
+        details.append(diagnosis.doubt)
+    question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question.format_map(facts)
 
     # Only what is proven names its harm.
     if diagnosis.is_proven and diagnosis.harm:
@@ -96,9 +109,10 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         differences=differences,
         compared_with=anomaly.ending.value,
         leftovers=str(facts.get("leftovers", "")),
-        is_about_logs=bool(differences) and all(map(analysis.may_be_log, diagnosis.subjects)),
+        names=sorted({*anomaly.names(analysis.comparison), *chain(*diagnosis.choices)}),
+        choices=diagnosis.choices,
         may_be_late=diagnosis.may_be_late,
-        doubt=anomaly.type.question.format_map(facts) if diagnosis.is_question else diagnosis.doubt,
+        doubt=question if diagnosis.is_question else diagnosis.doubt,
         is_question=diagnosis.is_question,
     )
 

@@ -1,0 +1,135 @@
+"""Does a difference in data fail, or is it for the user to review?
+
+After a retry, a counter is higher and a table has one more row. No rule can tell whether that is a count of attempts
+and an audit log, or a balance and a second payment. So only *declared* data fails: an effect, or what `expect.matters`
+names. The trial is judged again as if `expect.ignore` had all else that differs, and fails if it is wrong even then.
+
+Data that does not differ stays in view, because an undeclared status may show that a declared refund is right.
+One difference needs no declaration, because no design explains it: a crashed database has lost committed rows.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from chaosctl.applications.oracle.rules import invariants
+from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
+from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.reference.comparison import Mismatch, tables_of
+from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
+
+
+class Review(NamedTuple):
+    """A difference in undeclared data."""
+
+    anomaly: Anomaly
+    choices: list[list[str]]
+    """The ways to explain it, the narrowest first, each as names for `expect.ignore`.
+
+    Two orders and one payment after a retry have two: an order too many for "once", or a payment too few for "twice".
+    """
+
+
+def find_review(anomaly: Anomaly, analysis: TrialAnalysis) -> Review | None:
+    """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
+    if anomaly.type in invariants.OF_OWN_WORK:
+        return _review_of_own_work(analysis)
+    if anomaly.type in (invariants.SAME_VALUE, invariants.OTHERS_HARMED, invariants.LATER_WRONG):
+        names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis)
+        return Review(anomaly, [names]) if names else None
+    return None
+
+
+class _Explanation(NamedTuple):
+    """The undeclared names in which a trial differs from one ending, and what is `left` without them."""
+
+    diff: EndingDiff
+    names: list[str]
+    left: EndingDiff
+
+    def width(self) -> tuple[int, ...]:
+        """Return a key that sorts first what is least risky to ignore: values before rows, and extra before missing."""
+        surplus, missing = (Counter(row.table for row in rows if row.verb != "changed") for rows in self.diff.wrong)
+        extra, lacking = surplus - missing, missing - surplus
+        return not self.left.is_match, len(extra + lacking), len(self.names), len(lacking)
+
+
+def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
+    """Try each ending, because a counter of attempts can make the wrong one look closest."""
+    explanations = [_explain(diff, analysis) for diff in analysis.diffs]
+    narrowest: list[_Explanation] = []
+    for each in sorted(explanations, key=_Explanation.width):
+        is_wider = any(all(is_inside(name, each.names) for name in other.names) for other in narrowest)
+        if each.names and not (each.left.wrong.changes or is_wider):
+            narrowest.append(each)
+    best, *others = narrowest or explanations[:1]
+    if not best.names:
+        return None
+    anomaly = invariants.difference_from(best.diff, analysis)._replace(other_endings=[each.diff for each in others])
+    return Review(anomaly, [each.names for each in (best, *others)])
+
+
+def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
+    """Ignore undeclared names until the trial is right, or until only declared data differs from this ending."""
+    ignored: list[str] = []
+    rest, rows = analysis, diff.wrong
+    while names := _next_names(rows, rest):
+        ignored = outermost([*ignored, *names])
+        rest = analysis.ignoring(ignored)
+        if not rest.diffs[0].wrong.changes:
+            break
+        rows = next((each for each in rest.diffs if each.abort or each.ending is diff.ending), rest.diffs[0]).wrong
+    shown = rows_that_differ_in(ignored, diff.wrong, analysis.comparison)
+    return _Explanation(diff._replace(wrong=shown) if shown.changes else diff, ignored, left=rest.diffs[0])
+
+
+def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
+    """Return columns before tables, and first those of rows that are done.
+
+    Once those columns are ignored, a row too many may turn out to be the record of a clean abort.
+    """
+    done = rows.without(row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
+    for part in (done, rows):
+        names = _undeclared(differing_names(part, analysis.comparison), rows, analysis)
+        if columns := [name for name in names if name not in tables_of(rows.changes)]:
+            return columns
+    return names
+
+
+def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
+    """Return the names that could be ignored. A whole row is declared if one of its cells is."""
+    reference = analysis.reference
+    declared = _lost_in_crash(rows, analysis)
+    for row in rows.changes:
+        cells = [f"{row.table}.{path}".replace("[]", "") for path in row.cells]
+        declared.update(cell for cell in (row.table, *cells) if row.store == "effect" or reference.matters(cell))
+    open_names = [name for name in names if not (reference.matters(name) or reference.is_ignored(name))]
+    return [name for name in open_names if not any(is_inside(cell, [name]) for cell in declared)]
+
+
+def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
+    """Return the tables that lack rows whose commit the database had confirmed before it crashed."""
+    fault = analysis.trial.fault
+    if not fault.is_crash:
+        return set()
+    messages = [each for request in analysis.warm_up.requests for each in request.messages]
+    stored = {name for each in messages if each.is_sql and each.callee == fault.failed_service for name in each.writes}
+    lost = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
+    if analysis.has_failed == [False]:  # After an error, the program may have taken its rows back.
+        untouched = tables_of(rows.missing) - tables_of(analysis.actual)
+        lost |= {table for table in untouched if is_among(table, _committed_before_fault(analysis))}
+    return {table for table in lost if is_among(table, stored)}
+
+
+def _committed_before_fault(analysis: TrialAnalysis) -> set[str]:
+    """Return the tables whose writes are all confirmed by the time of the message at which the fault waits."""
+    messages = analysis.request.messages
+    confirmed = set()
+    for message in messages:
+        if message.commits and message.is_answer:
+            confirmed.add(message.exchange)
+        if message.triggers(analysis.trial.fault):
+            unconfirmed = {name for each in messages if each.exchange not in confirmed for name in each.writes}
+            return analysis.request.writes - unconfirmed
+    return set()
