@@ -58,10 +58,13 @@ def test_a_lost_answer_to_a_commit_fails_only_the_shop_with_a_dual_write(bug, pr
     assert not things_of_chaosctl()
 
 
+ALL_MATTERS = '--set=expect.matters=["*"]'
+
+
 @pytest.mark.conformance
 def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accepts_it():
     copy_project("blog")
-    command = ["--only=POST", "--", "python3", "scenario.py"]
+    command = [ALL_MATTERS, "--only=POST", "--", "python3", "scenario.py"]
 
     (finding,) = json.loads(chaosctl("explore", "compose.yaml", "--json", *command).stdout)["findings"]
 
@@ -81,7 +84,7 @@ REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem
 def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_is_named():
     copy_project("vouchers")
 
-    assert chaosctl("explore", "compose.yaml", MIGRATE, *REDEEM).returncode == ExitCode.REGRESSED
+    assert chaosctl("explore", "compose.yaml", MIGRATE, ALL_MATTERS, *REDEEM).returncode == ExitCode.REGRESSED
 
     no_kind = '--set=system.services.store.kind=""'
     unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", MIGRATE, no_kind, *REDEEM)
@@ -96,7 +99,7 @@ def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory
     spy.chmod(0o755)
     monkeypatch.setenv("PATH", str(spy.parent), prepend=os.pathsep)
 
-    process = chaosctl("explore", "compose.yaml", "--json", "--workers=2", "--limit=6", MIGRATE, *REDEEM)
+    process = chaosctl("explore", "compose.yaml", "--json", "--workers=2", "--limit=6", MIGRATE, ALL_MATTERS, *REDEEM)
 
     result = json.loads(process.stdout)
     assert (result["verdict"], bool(result["findings"][0]["file"])) == ("fail", True)
@@ -129,7 +132,7 @@ def real_stack(monkeypatch):
 def test_a_scenario_with_fixed_ports_reaches_the_run_and_not_the_real_stack(real_stack):
     copy_project("vouchers")
 
-    process = chaosctl("explore", "compose.yaml", MIGRATE, "--", sys.executable, "scenario.py")
+    process = chaosctl("explore", "compose.yaml", MIGRATE, ALL_MATTERS, "--", sys.executable, "scenario.py")
 
     assert process.returncode == ExitCode.REGRESSED, process.stdout + process.stderr
     assert select.select(real_stack, [], [], 0)[0] == []

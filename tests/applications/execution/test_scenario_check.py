@@ -1,12 +1,17 @@
-"""A failed assertion counts, unless the answer has told the scenario that its work is still under way."""
+"""A failed assertion counts, unless work is still under way, or the request is not meant to be sent twice."""
+
+from pathlib import Path
 
 import pytest
 
+from chaosctl import api
 from chaosctl.applications.execution.scenario_check import reports_unfinished_work
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reference.redaction import Redactor
+from tests.applications.execution.test_scenarios import require
 from tests.applications.oracle.recordings import PAY
 from tests.applications.oracle.test_undone import trip
+from tests.services.requests.test_application import with_program
 
 
 @pytest.mark.parametrize(
@@ -28,3 +33,32 @@ def test_only_an_earlier_status_in_place_of_the_final_one_means_unfinished(usual
 
     runs = [ReferenceRun(requests=[PAY], answers=[answer(usual)], changes=[trip("booked", "started")])]
     assert reports_unfinished_work(answer(actual), runs, redactor) == is_unfinished
+
+
+WALLET = """name = "wallet"
+settle = "1s"
+workload.scenario = ["sh", "-c", "curl -fsX POST {url}/{id} && curl -fs {url}/{id} | grep -x 30"]
+[system]
+environment = { STORE = "{store:6379}", HABIT = "%s" }
+services.store = { kind = "redis" }
+services.api = { start = [PROGRAM, "{port:80}"], ready = "http://{listen:80}/" }
+[[trials]]
+request = "POST /*"
+kind = "reset"
+when = { from = "api", to = "store", message = "%s" }
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("habit", "message", "verdict"),
+    [("bug", "SET seen:*", "fail"), ("plain", "SET seen:*", "pass"), ("slow", "INCRBY calls:*", "pass")],
+)
+def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit, message, verdict):
+    require("redis")
+    Path("wallet.toml").write_text(
+        with_program(Path(__file__).with_name("planted_wallet.py"), WALLET % (habit, message))
+    )
+    result = api.run("wallet.toml")
+    assert (result.verdict, "The scenario fails" in result.why) == (verdict, verdict == "fail"), result

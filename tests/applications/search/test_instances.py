@@ -227,13 +227,13 @@ def test_ci_gets_a_case_for_each_request_and_check_needs_no_new_search():
 
     def verdict_with(line, *options):
         write_till()
-        Path("till.toml").write_text(f"{Path('till.toml').read_text()}[expect]\n{line}\n")
+        Path("till.toml").write_text(f"expect.{line}\n{Path('till.toml').read_text()}")
         return json.loads(chaosctl("check", "--json", *options).stdout)["verdict"]
 
     assert verdict_with('ignore = ["bank"]') == "unknown"  # Nothing is left to compare.
     assert verdict_with(f'accept."{CAUSE}" = "We refund it."', "--write") == "pass"
     assert set(junit_cases().values()) == {"system-out"}
-    assert verdict_with("") == "fail"
+    assert verdict_with("ignore = []") == "fail"
     assert len(list(Path("results/till").glob("*Z-*"))) == 1
 
 

@@ -169,7 +169,7 @@ def test_a_search_ends_and_counts_each_trial_once(workers, limit):
 
 
 @pytest.mark.parametrize("workers", [1, 3])
-def test_each_name_in_question_is_repeated_once_and_after_the_plan(workers, monkeypatch):
+def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkeypatch):
     monkeypatch.setitem(globals(), "BUGS", set())
     tables = {"t1": ["audit"], "t3": ["audit"], "t7": ["audit", "payments"], "t9": ["errors"], "t11": ["payments"]}
     monkeypatch.setitem(globals(), "QUESTIONS", tables)
@@ -177,8 +177,8 @@ def test_each_name_in_question_is_repeated_once_and_after_the_plan(workers, monk
         cluster, disk = FakeCluster(seed), FakeDisk()
         cluster.failure_rate, cluster.sharing_trial = 0, ""
         run_search(cluster, disk, workers=workers)
-        assert dict(counted(cluster, disk, repeats=True)).keys() == {"t7", "t9"}, seed
-        assert [each for each in cluster.log if each in ("trial", "repetition")][-2:] == ["repetition"] * 2, seed
+        assert dict(counted(cluster, disk, repeats=True)).keys() == {"t1", "t9", "t11"}, seed
+        assert [each for each in cluster.log if each in ("trial", "repetition")][-3:] == ["repetition"] * 3, seed
 
 
 @pytest.mark.parametrize("workers", [1, 3])

@@ -115,7 +115,8 @@ def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
         return set()
     messages = [each for request in analysis.warm_up.requests for each in request.messages]
     stored = {name for each in messages if each.is_sql and each.callee == fault.failed_service for name in each.writes}
-    lost = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
+    gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
+    lost = {table for table in gone if not is_among(table, analysis.warm_up.polled)}  # A timer may purge the others.
     if analysis.has_failed == [False]:  # After an error, the program may have taken its rows back.
         untouched = tables_of(rows.missing) - tables_of(analysis.actual)
         lost |= {table for table in untouched if is_among(table, _committed_before_fault(analysis))}
