@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.applications.execution.background import Background
@@ -155,6 +156,7 @@ class Trials:
             trial = await self._runner.run(planned, known_causes)
         if self._needs_follow_up(trial) and not self._health.last_fault:  # A restart has ended any second leader.
             trial = await self._runner.run(planned, known_causes)
+        trial = await self._with_assertions(trial, planned, known_causes)
         self._record(trial)
 
         if self._needs_follow_up(trial):
@@ -164,6 +166,20 @@ class Trials:
             if self._looks_wrong(follow_up) or not self._looks_wrong(trial):
                 return follow_up
         return trial
+
+    async def _with_assertions(self, trial: Trial, planned: Trial, known_causes: set[str]) -> Trial:
+        """Return the trial with the scenario's result from a second run, if the wait for late work has outlasted it.
+
+        That wait has shown that the data stays as it is. So a run that ends in the same way waits only briefly.
+        """
+        is_final = not (trial.waiting.pending or trial.is_cut_short or trial.outage)
+        if not (trial.scenario.has_timed_out and is_final and self._looks_wrong(trial)):
+            return trial
+        again = await self._runner.run(planned, known_causes)
+        if again.outage or again.in_doubt:
+            return again
+        is_alike = again.waiting.is_cut_short and not again.waiting.pending
+        return replace(trial, scenario=again.scenario) if is_alike else trial
 
     def _record(self, trial: Trial) -> None:
         self.application.journal.event(TrialEnded, trial=trial)

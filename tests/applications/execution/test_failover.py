@@ -53,7 +53,9 @@ def test_a_stale_leader_that_only_overwrites_newer_data_is_found():
         'count = db.execute("SELECT count(*) FROM subscriptions").fetchone()\n    with db.transaction',
     )
     rewrite('INSERT INTO invoices VALUES (%s, %s)", [key, token]', 'UPDATE totals SET sum = %s", count')
-    assert "totals.sum rose by 1" in run_trial("stale-leader", OVERTAKEN, ExitCode.REGRESSED)
+    assert "totals.sum rose by 1" in run_trial(
+        "stale-leader", OVERTAKEN, ExitCode.REGRESSED, 'expect.matters=["totals"]'
+    )
     run_trial("fixed", OVERTAKEN, ExitCode.PASSED)
 
 

@@ -189,7 +189,7 @@ def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():
 
 
 JOBS = """name = "jobs"
-expect.matters = ["*"]
+expect.matters = ["totals"]
 workload.scenario = ["curl", "-sfX", "POST", "{url}/jobs/{id}"]
 expect.ignore = ["jobs.tries"]
 [system.services]

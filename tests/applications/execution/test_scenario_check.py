@@ -62,3 +62,13 @@ def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit,
     )
     result = api.run("wallet.toml")
     assert (result.verdict, "The scenario fails" in result.why) == (verdict, verdict == "fail"), result
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_an_assertion_counts_although_the_wait_for_lost_work_outlasts_its_client():
+    require("redis")
+    text = (WALLET % ("slow", "INCRBY paid:*")).replace("curl", "curl -m 10").replace('"1s"', '"4s"')
+    Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
+    result = api.run("wallet.toml")
+    assert (result.verdict, "The scenario fails" in result.why) == ("fail", True), result
