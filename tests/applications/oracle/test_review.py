@@ -316,3 +316,14 @@ def test_an_accepted_refund_in_place_of_the_goods_hides_none_beside_them():
     accept = dict.fromkeys(item.keys, "The order has failed.")
     assert verdict(AUDITED.fault([refund], ERROR), accept=accept) == "pass"
     assert verdict(AUDITED.fault([*USUAL_ROWS, refund]), accept=accept) == "unknown"
+
+
+def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
+    def retried(*rows):
+        return app([audit(), user()]).twice(list(rows)).fault(list(rows), ERROR, OK)
+
+    assert verdict(retried(audit(), user())) == verdict(retried(audit(), audit(), user(calls=2, paid=60))) == "pass"
+    twin, bug = retried(audit(), user(calls=2)), retried(audit(), user(calls=2, paid=60))
+    (question,) = explore(twin).findings
+    accept = dict.fromkeys(question.keys, "It counts attempts.")
+    assert (verdict(twin, accept=accept), verdict(bug, accept=accept)) == ("pass", "unknown")

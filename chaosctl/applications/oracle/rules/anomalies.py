@@ -27,6 +27,7 @@ SymptomKind = Literal[
     # Questions.
     "touches others",
     "undone",
+    "repeats a part",
     "varies more",
     "other trait",
     "claims work",

@@ -41,7 +41,7 @@ def invariants_by_topic(trial: Trial) -> Iterator[list[list[Invariant]]]:
         yield [[calls_time_out, application_recovers]]
         if tests_data(trial):
             yield [[no_collateral_writes]]
-            yield [_invariants_of_own_work(trial), [no_doubtful_abort]]
+            yield [_invariants_of_own_work(trial), [no_doubtful_abort], [repeat_is_whole]]
             yield [[row_counts_within_range]]
     yield [[later_requests_unaffected]]
     yield [[scenario_passes]]
@@ -154,6 +154,27 @@ def no_doubtful_abort(analysis: TrialAnalysis) -> Anomaly | None:
         return None  # No answer of the user could make this abort right.
     facts = {"leftovers": closest.abort.description}
     return Anomaly(DOUBTFUL_ABORT, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
+
+
+REPEATS_PART = AnomalyType(
+    "repeats a part",
+    "{sent}: the repeat added no row, but {difference}",
+    "May a request that is recognised as a repeat change all of this again?",
+)
+
+
+def repeat_is_whole(analysis: TrialAnalysis) -> Anomaly | None:
+    """A retry that succeeds and adds none of its rows again, as for a known receipt, updates nothing again either.
+
+    Two requests in a row would have the same flaw, so their reference run cannot show it.
+    """
+    closest = analysis.closest
+    if closest is None or closest.ending is not Ending.TWICE or not closest.is_match or analysis.has_failed[-1]:
+        return None
+    for once in (diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT):
+        if any(row.verb == "new" for row in once.expected) and {row.verb for row in once.wrong.changes} == {"changed"}:
+            return _wrong_rows(REPEATS_PART, once)
+    return None
 
 
 CLAIMS_WORK = AnomalyType(
