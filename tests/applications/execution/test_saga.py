@@ -47,7 +47,7 @@ def test_a_forgotten_compensation_fails():
     code, report = run_saga("forgets", LOST_ANSWER)
     assert code == ExitCode.REGRESSED, report
     assert "A failed request was not atomic (payments, ledger)." in report
-    assert "it gave up, but payments gained 2 rows" in report
+    assert "one attempt looks aborted, but payments gained 2 rows" in report
 
 
 def test_a_saga_passes_if_it_or_its_recovery_undoes_each_step():
