@@ -327,3 +327,9 @@ def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
     (question,) = explore(twin).findings
     accept = dict.fromkeys(question.keys, "It counts attempts.")
     assert (verdict(twin, accept=accept), verdict(bug, accept=accept)) == ("pass", "unknown")
+
+
+def test_the_key_of_a_failed_request_names_what_it_has_left_and_what_is_missing():
+    (finding,) = explore(app([audit(), ROOM]).fault([audit()], ERROR)).findings
+    assert finding.keys == ["POST /pay, half done: audit, hotels.free"]
+    assert [row[0] for row in finding.rows[1:]] == ["hotels.free", "audit, new rows"]

@@ -55,8 +55,10 @@ class Diagnosis(NamedTuple):
 def diagnose(anomaly: Anomaly, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
-    if partial_work:
-        anomaly = anomaly._replace(other_endings=[*partial_work, *anomaly.other_endings])
+    if partial_work or anomaly.type is invariants.TOO_LITTLE:
+        # Work that is half done shows both what is missing and what was left, so that its key names both.
+        around = partial_work or [diff for diff in analysis.diffs if diff.ending is Ending.NOTHING]
+        anomaly = anomaly._replace(other_endings=[*around, *anomaly.other_endings])
     harm = Harm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
     # A refund in place of the goods and one beside them get two kinds, so that one key does not accept both.
     is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)

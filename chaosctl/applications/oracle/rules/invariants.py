@@ -179,7 +179,7 @@ def repeat_is_whole(analysis: TrialAnalysis) -> Anomaly | None:
 
 CLAIMS_WORK = AnomalyType(
     "claims work",
-    "{sent}: it got {statuses}, and changed nothing.",
+    "{sent}: it got {statuses}, and changed nothing that is known to matter.",
     "Does the last answer tell the client that the request failed?",
 )
 
