@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.applications.execution.background import Background
@@ -19,7 +20,7 @@ from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
-from chaosctl.applications.execution.trial import TrialRunner, may_be_healthy
+from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
 from chaosctl.applications.experiment.trials import (
     TrialTable,
@@ -149,19 +150,36 @@ class Trials:
         return trial
 
     async def _run_and_record(self, planned: Trial, known_causes: set[str]) -> Trial:
-        """Record a trial, and its follow-up if it needs one. Return the last of them."""
+        """Record a trial, and its follow-up if it needs one. Return the last that looks wrong, if any does."""
         trial = await self._runner.run(planned, known_causes)
         if _may_be_injected_next_time(trial):
             trial = await self._runner.run(planned, known_causes)
         if self._needs_follow_up(trial) and not self._health.last_fault:  # A restart has ended any second leader.
             trial = await self._runner.run(planned, known_causes)
+        trial = await self._with_assertions(trial, planned, known_causes)
         self._record(trial)
 
         if self._needs_follow_up(trial):
             self._health.last_fault = None  # So that no restart comes between the two.
-            trial = await self._runner.run(planned, known_causes, after=trial.injection.absence)
-            self._record(trial)
+            follow_up = await self._runner.run(planned, known_causes, after=trial.injection.absence)
+            self._record(follow_up)
+            if self._looks_wrong(follow_up) or not self._looks_wrong(trial):
+                return follow_up
         return trial
+
+    async def _with_assertions(self, trial: Trial, planned: Trial, known_causes: set[str]) -> Trial:
+        """Return the trial with the scenario's result from a second run, if the wait for late work has outlasted it.
+
+        That wait has shown that the data stays as it is. So a run that ends in the same way waits only briefly.
+        """
+        is_final = not (trial.waiting.pending or trial.is_cut_short or trial.outage)
+        if not (trial.scenario.has_timed_out and is_final and self._looks_wrong(trial)):
+            return trial
+        again = await self._runner.run(planned, known_causes)
+        if again.outage or again.in_doubt:
+            return again
+        is_alike = again.waiting.is_cut_short and not again.waiting.pending
+        return replace(trial, scenario=again.scenario) if is_alike else trial
 
     def _record(self, trial: Trial) -> None:
         self.application.journal.event(TrialEnded, trial=trial)
@@ -173,7 +191,8 @@ class Trials:
     def _needs_follow_up(self, trial: Trial) -> bool:
         if not trial.is_failover or trial.race or trial.not_injected_reason:
             return False
-        return may_be_healthy(next_step(trial, self._reference))
+        advice = next_step(trial, self._reference)
+        return isinstance(advice, Done) or advice.is_question
 
     async def _reset_for_stacks(self, confirmed: Trial) -> None:
         """Get a stack trace for a confirmed trial, unless it has one, or the reset for that has run as a trial."""
