@@ -31,7 +31,7 @@ def errors_of(text):
         FAULT + 'type = "crash"\nnode = "n1"',
         FAULT + 'kind = "drop"\nrate = 0.3',
         FAULT + 'kind = "partition"\nshape = "isolate"\nnodes = ["n1"]\nheal_after = "500ms"',
-        'pattern = "raft"\n[[expect.thresholds]]\nmetric = "downtime"\nmax = "500ms"',
+        'pattern = "raft"\n[[expect.thresholds]]\nmetric = "outage"\nmax = "500ms"',
     ],
 )
 def test_line_that_an_error_gives_replaces_the_wrong_one(body):
