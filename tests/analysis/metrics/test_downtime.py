@@ -9,6 +9,7 @@ from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.downtime import Downtime
 from chaosctl.analysis.metrics.metric import Observed
+from chaosctl.analysis.metrics.outages import notable_outages, outages_of
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
 from tests.analysis.metrics.run_builder import MS, RunBuilder
@@ -179,3 +180,8 @@ def test_frequent_reads_prove_nothing_about_a_rare_kind():
 
 def test_failures_that_were_as_frequent_before_are_no_proven_recovery_time():
     assert modelled(between(100, 6000, lambda _f, _node, key: key == 0)).metric("recovery-time").bounds[0] == 0
+
+
+def test_an_outage_of_all_kinds_is_not_named_after_the_first_that_hung():
+    run = modelled(between(1000, 2000), holds=True, timeout_ms=5000).call(999, 1001, f="write").call(999, 10)
+    assert [outage.f for outage in notable_outages(outages_of(run.recording).of_system)] == [""]
