@@ -70,6 +70,9 @@ class Match(Table):
 TAKEOVER: Final = "takeover"
 """The `until` of a fault that lasts until another node has taken over."""
 
+ONE_LEADER: Final = "one-leader"
+"""The `until` of a fault that outlasts its `duration` for as long as two nodes lead."""
+
 
 class Need(Enum):
     """What a fault may need from the subject. Each `Scope` says which of these its subject lacks."""
@@ -153,6 +156,18 @@ class FaultTable(Table):
     target: TargetField | None = None
     """The nodes that the fault hits: names, a role, a region, `leader`, `follower`, `random`, `minority` or `all`. A
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them."""
+    adaptive: bool = False
+    """Fits a step of a `stepwise` run to the system, as in the default plan. The step waits for a single leader, a
+    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. If the step
+    stops a majority of the nodes, its downtime is reported apart."""
+
+    def awaits_leaders(self) -> bool:
+        """Return whether its end depends on who leads."""
+        return getattr(self, "until", None) in (TAKEOVER, ONE_LEADER)
+
+    def keys_of_steps(self) -> list[str]:
+        """Return those of its keys that only a `stepwise` run obeys."""
+        return ["until"] * self.awaits_leaders() + ["adaptive"] * self.adaptive
 
     def is_failover(self) -> bool:
         """Return whether it lasts until another node takes over. The runner then decides when it ends."""
@@ -162,6 +177,8 @@ class FaultTable(Table):
         """Yield the keys that do not go together, whatever the system is."""
         if self.is_instant and self.duration:
             yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
+        if self.awaits_leaders() and not self.is_failover() and (self.when or not self.duration):
+            yield Contradiction("until", "needs a `duration` to begin with, and does not go with `when`.")
 
     def requirements(self) -> Iterator[Requirement]:
         """Yield what it needs from the subject. Validation reports the first one that is not met."""

@@ -71,8 +71,9 @@ class LinkFault(Fault):
     """Affects only the messages of this type. Default: every type."""
     match: Match | None = None
     """Affects only certain messages, such as the third one of a type."""
-    until: When | None = None
-    """Ends the fault at a message, an event or a point in the code."""
+    until: When | Literal["one-leader"] | None = None
+    """Ends the fault at a message, an event or a point in the code. With `one-leader`, a step of a service outlasts its
+    `duration` while two nodes lead."""
 
     @field_validator("match")
     @classmethod
@@ -123,7 +124,7 @@ class LinkFault(Fault):
             scope.check_message(self.message, (*path, "message"), may_be_label=self.can_hit_one_message)
         if self.match is not None:
             check_message_filter(scope, self.match, (*path, "match"), may_be_label=self.can_hit_one_message)
-        if self.until is not None:
+        if isinstance(self.until, When):
             check_when(scope, self.until, (*path, "until"))
 
     def holds_messages(self) -> bool:
@@ -134,7 +135,7 @@ class LinkFault(Fault):
         return ("node", "service")
 
     def ends_at(self) -> When | None:
-        return self.until
+        return self.until if isinstance(self.until, When) else None
 
     def selects_only_its_trigger(self) -> bool:
         """Return whether the fault affects only the message that fires its trigger.

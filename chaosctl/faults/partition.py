@@ -96,10 +96,17 @@ class Partition(Fault):
     """With `one-way`: the senders whose messages are lost. With `link`: one end of the link."""
     dest: TargetField | None = Field(None, alias="to")
     """With `one-way`: the receivers that miss the messages. With `link`: the other end."""
-    until: Literal["takeover"] | None = None
-    """Isolates the leader until another node leads and the old leader has stepped down. If that took 5 s, the
-    partition stays for another 5 s, or for `duration` if that is longer.
-    This needs `stepwise`, `shape = "isolate"` and `target = "leader"`."""
+    follower: int | None = Field(None, ge=1)
+    """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
+    nodes. If an earlier step has cut that link, it is the next one. Default: any."""
+    until: Literal["takeover", "one-leader"] | None = None
+    """`takeover` isolates the leader until another node leads and the old leader has stepped down. If that took 5 s,
+    the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
+    `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while two nodes lead.
+    Both need `stepwise`, and wait at most for `recovery_timeout`."""
+
+    def keys_of_steps(self) -> list[str]:
+        return super().keys_of_steps() + ["follower"] * bool(self.follower)
 
     def is_failover(self) -> bool:
         return self.until == TAKEOVER
@@ -122,6 +129,8 @@ class Partition(Fault):
             yield Contradiction("", f"a partition with {form} has no `target`. Remove this key.")
         if self.shape in ("bridge", "star") and len(target_entries(self.target)) > 1:
             yield Contradiction("target", f"must be one node, because a {self.shape} has only one centre.")
+        if self.follower and (self.shape, self.source, self.dest) != ("link", "leader", "follower"):
+            yield Contradiction("follower", 'needs shape = "link", from = "leader" and to = "follower".')
         yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:

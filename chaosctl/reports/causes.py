@@ -41,7 +41,7 @@ FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
 def likely_causes(run: StoredRun) -> Iterator[str]:
     """Yield a sentence for each likely cause. Built-in patterns and unfinished runs get none."""
     verdict = run.verdict
-    if run.recording.info.pattern or verdict is None:
+    if run.recording.info.subject_kind == "pattern" or verdict is None:
         return
     yield from _unsupported_operations(run)
     if verdict.verdict != "pass":
@@ -148,6 +148,5 @@ def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> It
     crashed = {node for row in recording.faults if row.is_crash_start for node in row.targets}
     for name, why in recording.info.forgetful_servers.items():
         if name in crashed:
-            # A promise removes the default crashes, but not those that the file lists.
-            would_help = recording.info.has_chosen_faults and promise_without_crashes(recording, verdict)
+            would_help = promise_without_crashes(recording, verdict)
             yield why + (' To accept that, write promise = "no-durability" in [expect].' if would_help else "")

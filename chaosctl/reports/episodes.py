@@ -143,7 +143,7 @@ def episodes_of(run: StoredRun) -> Episodes | None:
     """Return the timeline of a stepwise run or of a service. None for any other run, and for one without faults."""
     recording, info = run.recording, run.recording.info
     phases = Phases.of(recording)
-    if not phases.faults or not (info.is_stepwise or info.recovery_timeout_ns):
+    if not phases.faults or not info.has_real_programs:
         return None
     blamed = _blamed(run)
     ineffective = ineffective_faults(recording)

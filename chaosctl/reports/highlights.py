@@ -218,7 +218,7 @@ def _stable_latency(run: StoredRun) -> Highlight | None:
     it.
     """
     check = run.verdict.checks.get("set-full") if run.verdict else None
-    if run.recording.info.pattern or check is None or "stable_ms_p50" not in check.counts:
+    if run.recording.info.subject_kind == "pattern" or check is None or "stable_ms_p50" not in check.counts:
         return None
     median = check.counts["stable_ms_p50"]
     longest = check.counts["stable_ms_max"]

@@ -28,8 +28,6 @@ from chaosctl.support.units import END_OF_TIME
 PROMISES_OF_CHECKS = ("at-least-once", "stale-leader", "no-failover", "eventual", "cache")
 """The promises that change the checks, those first that allow the least."""
 
-OWN_FAULTS_STAY = "A promise removes faults only from the default plan."
-
 
 def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     """Return the sentence that advises a promise for a failed run, or "" if none has passed its test."""
@@ -44,9 +42,7 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     if not promise:
         return ""
     value = json.dumps([*info.promises, promise] if info.promises else promise)
-    advice = f"If {PROMISES[promise].allows}, write promise = {value} in [expect]"
-    removes_own_fault = promise not in PROMISES_OF_CHECKS and not info.has_chosen_faults
-    return f"{advice}, and remove that fault. {OWN_FAULTS_STAY}" if removes_own_fault else f"{advice}."
+    return f"If {PROMISES[promise].allows}, write promise = {value} in [expect]."
 
 
 def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:
@@ -57,8 +53,8 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
     first_misses = [read for read in first_seen_lost(visibility).values() if not read.call.invoked.final]
     causes += [last_fault_before(read.call.ended_ns, recording) for read in first_misses]
     crashes = [cause.row.fault for cause in causes if cause and isinstance(cause.row.fault, Crash)]
-    if not crashes or len(crashes) < len(causes):
-        return ""
+    if not crashes or len(crashes) < len(causes) or not all(crash.adaptive for crash in crashes):
+        return ""  # A promise removes only the faults that chaosctl chooses.
     if any(cause and action_behind(cause, recording) for cause in causes):
         return ""  # The crash may only have brought out what the action had done.
     if any(read.missed for read in visibility.reads) and not visibility.lost:

@@ -203,10 +203,8 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         yield f"Not checked: {name}. {why}"
     if lengthened := events_of(recording, FaultLengthened):
         takeover_s, length_s = lengthened[-1].takeover_ns / NS_PER_S, lengthened[-1].length_ns / NS_PER_S
-        yield (
-            f"A takeover took {takeover_s:.1f} s, so chaosctl made later faults last up to {length_s:.1f} s, "
-            "long enough to be noticed."
-        )
+        why = f"A takeover took {takeover_s:.1f} s" if takeover_s else "No step measures a takeover"
+        yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be noticed."
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for name, why in ineffective_faults(recording).items():
         faults_by_reason[why].append(name)
@@ -248,7 +246,7 @@ def _damage_notes(recording: Recording) -> Iterator[str]:
 
 def _sync_error_notes(recording: Recording) -> Iterator[str]:
     """Yield a note if no power cut could show that a real program has ignored a failed sync."""
-    faults = [] if recording.info.pattern else Phases.of(recording).faults
+    faults = Phases.of(recording).faults if recording.info.subject_kind == "service" else []
     errors = [each for each in faults if isinstance(each.row.fault, Disk) and each.row.fault.mode == "fsync-error"]
     cuts = [each for each in faults if isinstance(each.row.fault, Crash) and each.row.fault.disk == POWER_CUT]
     is_tried = any(

@@ -235,7 +235,9 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         check = verdict.checks[failed[0]]
         if loss := loss_sentence(run, check):
             yield printable(loss)
-        blames_alike = run.recording.info.pattern or fault_to_blame(run, check) == blamed_fault(check, run.recording)
+        blames_alike = run.recording.info.subject_kind == "pattern" or fault_to_blame(run, check) == blamed_fault(
+            check, run.recording
+        )
         yield printable(f"{'Apart from that, ' if loss and not blames_alike else ''}{failed[0]}: {check.why}")
     elif unmet:
         yield _unmet_threshold(run, unmet[0])

@@ -136,7 +136,7 @@ class Conductor:
         recovery = self.deployment.recovery
         expect = self.plan.experiment.expect
         info = self.plan.describe_run(self.load_end_ns, self.grace_end_ns, is_simulated=False)
-        checks = end_state_checks([*expect.checks, *expect.violates]) if info.recovery_timeout_ns else {}
+        checks = end_state_checks([*expect.checks, *expect.violates]) if info.has_real_programs else {}
         deadline_ns = self.clock.now_ns() + info.recovery_timeout_ns
         overdue: list[str] = []
         self.journal.activity.begin("end state")

@@ -33,11 +33,12 @@ from chaosctl.runner.result import RunResult
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.services.deployment.steps import TIME_IS_USED
-from chaosctl.services.experiment.default_plan import GAP_S, default_plan
+from chaosctl.services.experiment.default_plan import default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
+from chaosctl.services.experiment.timetable import GAP_S
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.text import shell_argument
 from chaosctl.support.units import NS_PER_S

@@ -17,7 +17,7 @@ from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.reports.samples import HOSTILE_TEXT, failed_run
 from tests.waiting import wait_until
 
-SERVICE = {"pattern": "", "workload": "key-value", "recovery_timeout_ns": 5000 * MS}
+SERVICE = {"pattern": "", "workload": "key-value", "subject_kind": "service", "recovery_timeout_ns": 5000 * MS}
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0, "why": "", "checks": {}}
 
 

@@ -24,7 +24,7 @@ NODES = ("n1", "n2")
 
 
 def service(workload="key-value", **info):
-    info = {"has_chosen_faults": True, "leader_event": None, "sees_messages": False} | info
+    info = {"has_chosen_faults": True, "leader_event": None, "subject_kind": "service"} | info
     return RunBuilder(2, pattern="", workload=workload, end_ms=END_MS, recovery_timeout_ns=1000 * MS, **info)
 
 

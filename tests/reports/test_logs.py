@@ -24,7 +24,7 @@ ACCESS_LOG = [
 
 def logged(store, lines, *, at_ms=4000, blamed=(), **check):
     """Return a failed run of a service with these lines (ms, node, text), and faults from 2 to 5 s and 7 to 8 s."""
-    builder = RunBuilder(pattern="", sees_messages=False, workload="register")
+    builder = RunBuilder(pattern="", subject_kind="service", workload="register")
     builder.fault(2000, 5000, name="first", targets=("n1",)).fault(7000, 8000, name="second", targets=("n3",))
     for call_ms in range(0, 10_000, 100):
         builder.call(call_ms, 5)

@@ -22,7 +22,7 @@ from chaosctl.reports.steps import step_rows, untested_notes
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services import series
-from chaosctl.services.experiment.default_plan import UnscheduledFault, schedule
+from chaosctl.services.experiment.timetable import PlannedStep, schedule
 from chaosctl.services.series import RUN_S, Series, drawn_plan
 from chaosctl.support.errors import BadInput
 from tests.services.experiment.test_default_plan import OPERATIONS, PROGRAM
@@ -47,7 +47,7 @@ ready = "http://{{listen:80}}/"
 
 def steps(*kinds):
     """Return a short fault of the node for each class."""
-    faults = [UnscheduledFault(f"step-{number}", kind(target="n1"), 0.1, 0) for number, kind in enumerate(kinds, 1)]
+    faults = [PlannedStep(f"step-{number}", kind(target="n1"), 0.1, 0) for number, kind in enumerate(kinds, 1)]
     return schedule(faults, stretch=0.5)
 
 

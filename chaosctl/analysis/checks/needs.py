@@ -58,7 +58,7 @@ class Reported:
             return None
         quoted = " or ".join(f'"{name}"' for name in self.events)
         # A pattern reports more events in a longer run. Any other system may not know the event at all.
-        untested_with_advice = too_few_operations if recording.info.pattern else not_applicable
+        untested_with_advice = too_few_operations if recording.info.subject_kind == "pattern" else not_applicable
         return untested_with_advice(recording, f"No node reported the event {quoted}.")
 
 
@@ -69,7 +69,7 @@ class Reportable(Reported):
     """
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        return None if recording.info.pattern else super().unmet_in(recording)
+        return None if recording.info.subject_kind == "pattern" else super().unmet_in(recording)
 
 
 class MessageLog:

@@ -106,7 +106,7 @@ def _key_of(call: Call, info: RunInfo) -> _Key:
 
 
 def _key_of_error(call: Call, info: RunInfo) -> _Key:
-    if info.pattern and (timer := call.last.timer):
+    if info.subject_kind == "pattern" and (timer := call.last.timer):
         # A time without a name may be drawn at random, so all of those are one reason.
         return _Key("timer", option=timer.option, seconds=timer.seconds if timer.option else None)
     return _Key("refused" if call.outcome == "fail" else "error", NUMBER.sub("0", _text_of(call)))

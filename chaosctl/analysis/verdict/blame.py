@@ -32,12 +32,11 @@ from chaosctl.support.errors import BadInput
 
 def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
     """Return a failure of a service with its fault, in the reason and in the first evidence."""
-    is_stepwise = bool(events_of(recording, StepEnded))
     is_about_data = result.result is Verdict.FAIL and result.rank is not Rank.PROGRESS  # `progress` names its fault.
-    if not (is_about_data and result.evidence and (is_stepwise or recording.info.recovery_timeout_ns)):
+    if not (is_about_data and result.evidence and recording.info.has_real_programs):
         return result
     if final_reading(recording) is not None:  # The check has judged the effects of an application.
-        fault = _fault_of_effects(result, recording) if is_stepwise else None
+        fault = _fault_of_effects(result, recording) if events_of(recording, StepEnded) else None
     else:
         wrong_ns = damage_seen_ns(result, recording)
         fault = None if wrong_ns is None else last_fault_before(wrong_ns, recording)

@@ -165,7 +165,7 @@ def _delays_may_explain_gaps(recording: Recording) -> bool:
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
-    if recording.info.knows_timeouts or not recording.operations:
+    if recording.info.subject_kind == "pattern" or not recording.operations:
         return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
@@ -246,7 +246,7 @@ def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
 
 def _is_for_calls(recording: Recording, fault: Fault) -> bool:
     """Return whether a fault has an effect only if its target uses the disk."""
-    return isinstance(fault, Disk) and (fault.mode == "slow" or not recording.info.pattern)
+    return isinstance(fault, Disk) and (fault.mode == "slow" or recording.info.subject_kind != "pattern")
 
 
 def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
@@ -255,7 +255,7 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
     messages, as in a correct generator of unique IDs.
     """
-    if recording.info.pattern:
+    if recording.info.subject_kind == "pattern":
         return False
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
@@ -311,7 +311,7 @@ def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
     for f in sorted(sent - succeeded):
         tries = calls_of(recording, f)
-        if len(tries) < MIN_TRIES and recording.info.pattern:
+        if len(tries) < MIN_TRIES and recording.info.subject_kind == "pattern":
             # An experiment on a pattern may script just a few operations, and intend that a fault makes them fail.
             continue
         why = f"No {f} succeeded, of {len(tries)} sent"

@@ -185,7 +185,7 @@ def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: 
     But if chaosctl itself fell behind, short delays add up, because each request passes through chaosctl several times.
     """
     fell_behind = bool(events_of(recording, RateNotKept))
-    min_delay_ns = 0 if recording.info.knows_timeouts or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
+    min_delay_ns = 0 if recording.info.subject_kind == "pattern" or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
     return time_lost_ns(recording, limit.start_ns, checked_at_ns, min_delay_ns)
 
 

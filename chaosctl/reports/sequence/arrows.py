@@ -67,7 +67,7 @@ class Arrows:
                 operation=thread,
             )
         words = answer_words(call)
-        if self._info.recovery_timeout_ns and row.error and row.error[1:] and call.outcome != "ok":
+        if self._info.has_real_programs and row.error and row.error[1:] and call.outcome != "ok":
             # Our code for the error of a real program says little. For any status 500, it is "crash".
             words = printable(f"{call.invoked.f}: {shorten(str(row.error[1]), MAX_ERROR_CHARS, placeholder='...')}")
         if any(thread < index < row.index for index in self._scene.calls):  # Another request stands in between.

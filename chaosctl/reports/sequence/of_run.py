@@ -106,7 +106,7 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
     nodes = [name for name in names if name in recording.info.nodes]
     near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
     hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
-    is_opaque = recording.info.recovery_timeout_ns and not recording.info.sees_messages
+    is_opaque = not recording.info.sees_messages
     messages = "most traffic between nodes" if is_opaque else "most heartbeats, polls and all-to-all messages"
     return Diagram(
         lifelines=lifelines,

@@ -28,7 +28,7 @@ MAX_FAULTS_OF_LOSS = 3
 def lost_operations(run: StoredRun) -> frozenset[int]:
     """Return the invocations of the writes that a service has acknowledged and lost."""
     measured = overall_value(run, "lost-writes")
-    if not run.recording.info.recovery_timeout_ns or measured is None or not measured.value:
+    if not run.recording.info.has_real_programs or measured is None or not measured.value:
         return frozenset()
     visibility = visibility_of(run.recording)
     lost = () if visibility.is_guess else visibility.lost

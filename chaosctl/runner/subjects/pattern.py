@@ -58,6 +58,7 @@ class PatternSubject(Subject):
     """The subject of a file with `system.pattern`, which is built in or a file of the user."""
 
     default_runtime = "simulation"
+    kind = "pattern"
     has_points = True
     experiment: PatternExperiment
     pattern: Pattern
@@ -231,7 +232,6 @@ class PatternSubject(Subject):
             lingers=options.minority_serving_s(),
             settle_needed_ns=to_ns(self.default_settle_s(workload)),
             recovery=self._recovery_s,
-            knows_timeouts=True,
             always_answers=self.always_answers,
             sees_disks=not self.databases,
         )

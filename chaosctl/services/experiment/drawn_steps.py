@@ -27,17 +27,14 @@ from chaosctl.node.seeds import random_stream
 from chaosctl.services.experiment.connections import has_peers
 from chaosctl.services.experiment.default_plan import (
     FAILOVER_S,
-    FIRST_FAULT_AT_S,
-    GAP_S,
     HEAD_START_S,
     MAX_DELAY_S,
-    ONLY_BETWEEN_SERVICES,
     OUTAGE_S,
-    UnscheduledFault,
-    schedule,
-    unscheduled_plan,
+    planned_steps,
 )
+from chaosctl.services.experiment.left_out import ONLY_BETWEEN_SERVICES, left_out_of_plan
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
+from chaosctl.services.experiment.timetable import PlannedStep, needed_s, schedule
 
 QUICK_S = Range(0.02, 0.4)
 """A node that is down for this long is back before the others miss it."""
@@ -74,9 +71,9 @@ def draw_steps(
     random = random_stream(seed, "steps")
     left_out = left_out_of_draw(experiment, elects=elects)
     weights: dict[str, int] = {}
-    steps: list[UnscheduledFault] = []
+    steps: list[PlannedStep] = []
     previous_name = ""
-    while not steps or FIRST_FAULT_AT_S + sum(step.step_length_s + GAP_S for step in steps) < length_s / stretch:
+    while not steps or needed_s(steps) < length_s / stretch:
         of_plan, others = _candidates(experiment, random, elects=elects)
         others = [step for step in others if not step.is_among(left_out)]
         repetitions = [
@@ -94,12 +91,12 @@ def draw_steps(
         (step,) = random.choices(choices, [weights.setdefault(each.name, random.choice(WEIGHTS)) for each in choices])
         previous_name = step.name
         steps.append(_numbered(step, len(steps) + 1))
-    return schedule(steps, stretch)
+    return schedule(steps, stretch, elects=elects)
 
 
 def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
     """Return the reason for each fault that is never drawn, by its name or kind."""
-    _, left_out = unscheduled_plan(experiment, elects=elects)
+    left_out = left_out_of_plan(experiment, elects=elects)
     if "crash-all" in left_out:
         left_out["restart-majority"] = left_out["crash-all"]
     return {name: why for name, why in left_out.items() if why != ONLY_BETWEEN_SERVICES}
@@ -107,14 +104,14 @@ def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str
 
 def _candidates(
     experiment: ServiceExperiment, random: Random, *, elects: bool
-) -> tuple[list[UnscheduledFault], list[UnscheduledFault]]:
+) -> tuple[list[PlannedStep], list[PlannedStep]]:
     """Return the default plan's steps and the other ones, each with newly drawn nodes and times."""
     system = experiment.system.shuffled(random)
     nodes = system.node_names()
-    of_plan, _ = unscheduled_plan(experiment.model_copy(update={"system": system}), elects=elects)
+    of_plan = planned_steps(experiment.model_copy(update={"system": system}), elects=elects)
 
-    others: list[UnscheduledFault] = []
-    if len(system.services) > 1 or system.compose:
+    others: list[PlannedStep] = []
+    if not system.is_single_service:
         others += _restart_behind_link(of_plan, random)
         for name, replicas in system.replicas().items():
             service = system.services[name]
@@ -143,42 +140,42 @@ class _Replicas:
     is_alone: bool
     """Whether the system has no other nodes. Otherwise a partition must leave the links to those alone."""
 
-    def network_faults(self) -> Iterator[UnscheduledFault]:
+    def network_faults(self) -> Iterator[PlannedStep]:
         first, second, *rest = self.nodes
-        yield _step("isolate-minority", self._isolation(), self._absence_s())
-        yield _step("cut-one-way", self._one_way(first, second), self._noticed_s())
+        yield PlannedStep("isolate-minority", self._isolation(), self._absence_s())
+        yield PlannedStep("cut-one-way", self._one_way(first, second), self._noticed_s())
         if rest:
-            yield _step("cut-link", Partition(shape="link", source=first, dest=second), self._noticed_s())
-            yield _step("mute-node", self._one_way(first, [second, *rest]), self._noticed_s())
-            yield _step("deafen-node", self._one_way([second, *rest], first), self._noticed_s())
+            yield PlannedStep("cut-link", Partition(shape="link", source=first, dest=second), self._noticed_s())
+            yield PlannedStep("mute-node", self._one_way(first, [second, *rest]), self._noticed_s())
+            yield PlannedStep("deafen-node", self._one_way([second, *rest], first), self._noticed_s())
         if self.is_alone and len(self.nodes) > 3:  # Of three nodes, both are a cut link.
-            yield _step("bridge", Partition(shape="bridge", target=first), self._noticed_s())
-            yield _step("ring", Partition(shape="ring"), self._noticed_s())
+            yield PlannedStep("bridge", Partition(shape="bridge", target=first), self._noticed_s())
+            yield PlannedStep("ring", Partition(shape="ring"), self._noticed_s())
 
         share = self.random.choice((0.02, 0.1, 0.3))
-        yield _step("flaky-links", Reset(source=[*self.nodes], dest=[*self.nodes], probability=share), FAILOVER_S)
+        yield PlannedStep("flaky-links", Reset(source=[*self.nodes], dest=[*self.nodes], probability=share), FAILOVER_S)
         yield self._delay(first, [second, *rest])
         pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": HEAD_START_S * self.is_alone})
-        yield _step("pause-minority", pause, self._absence_s())
+        yield PlannedStep("pause-minority", pause, self._absence_s())
 
-    def crashes(self) -> Iterator[UnscheduledFault]:
+    def crashes(self) -> Iterator[PlannedStep]:
         yield self._restart("restart-node", self.nodes[0])
-        yield _step("crash-minority", Crash(target=[*self._minority()]), self._absence_s())
+        yield PlannedStep("crash-minority", Crash(target=[*self._minority()]), self._absence_s())
         yield self._restart("restart-majority", [*self._majority()])
         yield self._restart("crash-all", [*self.nodes])
 
-    def combinations(self) -> Iterator[UnscheduledFault]:
+    def combinations(self) -> Iterator[PlannedStep]:
         """Yield restarts beside a node that lags. It has an old log, and they must remember why it may not lead."""
         for target in (self.nodes[-1:], self._majority(), self.nodes):
             restart = self._restart("restart-in-partition", [*target])
-            yield _step("partition-for-restart", self._isolation(), self._noticed_s(), during=restart)
+            yield PlannedStep("partition-for-restart", self._isolation(), self._noticed_s(), during=restart)
         first, second, *rest = self.nodes
         if rest:  # One node may then vote for both ends of the link.
             cut = Partition(shape="link", source=first, dest=second)
             restart = self._restart("restart-in-partition", [*rest])
-            yield _step("partition-for-restart", cut, self._noticed_s(), during=restart)
+            yield PlannedStep("partition-for-restart", cut, self._noticed_s(), during=restart)
 
-    def actions_in_partitions(self, actions: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
+    def actions_in_partitions(self, actions: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
         """Yield each action at a node that has just been cut off, and beside one, which then misses a compaction."""
         for action in actions:
             target = action.fault.target
@@ -186,29 +183,29 @@ class _Replicas:
             for side, isolated in (("target", target), ("neighbour", neighbour)):
                 partition = Partition(shape="isolate", target=isolated)
                 during = action._replace(name=f"{action.name}-in-partition")
-                yield _step(f"isolate-{side}-of-{action.name}", partition, self._noticed_s(), during=during)
+                yield PlannedStep(f"isolate-{side}-of-{action.name}", partition, self._noticed_s(), during=during)
 
-    def power_cuts(self, plan: Sequence[UnscheduledFault]) -> Iterator[UnscheduledFault]:
+    def power_cuts(self, plan: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
         """Yield the plan's power cuts, also the one before the syncs, for only some of the nodes."""
         cut = Crash(target=[*self.random.choice((self._minority(), self._majority()))], disk=POWER_CUT)
-        yield _step("power-cut", cut, QUICK_S.draw(self.random))
+        yield PlannedStep("power-cut", cut, QUICK_S.draw(self.random))
         for step in plan:
             if step.during and isinstance(step.fault, Disk):
                 yield step._replace(during=step.during._replace(fault=cut))
 
-    def faults_of_leader(self) -> Iterator[UnscheduledFault]:
+    def faults_of_leader(self) -> Iterator[PlannedStep]:
         """Yield faults that demand no takeover."""
         yield self._restart("restart-leader", "leader")
         yield self._restart("restart-follower", "follower")
-        yield _step("mute-leader", Partition(shape="one-way", source="leader"), self._noticed_s())
-        yield _step("deafen-leader", Partition(shape="one-way", dest="leader"), self._noticed_s())
+        yield PlannedStep("mute-leader", Partition(shape="one-way", source="leader"), self._noticed_s())
+        yield PlannedStep("deafen-leader", Partition(shape="one-way", dest="leader"), self._noticed_s())
         if len(self.nodes) > 2:
             lag = Partition(shape="isolate", target="follower")
             restart = self._restart("restart-in-partition", "leader")
-            yield _step("partition-for-restart", lag, self._noticed_s(), during=restart)
+            yield PlannedStep("partition-for-restart", lag, self._noticed_s(), during=restart)
         if len(self.nodes) > 4:
             split = Partition(groups=[["leader", "follower"], ["rest"]])
-            yield _step("isolate-leader-with-follower", split, self._noticed_s())
+            yield PlannedStep("isolate-leader-with-follower", split, self._noticed_s())
 
     def _minority(self) -> list[str]:
         """Of two nodes, one counts as the minority."""
@@ -229,13 +226,15 @@ class _Replicas:
     def _one_way(self, source: str | list[TargetEntry], dest: str | list[TargetEntry]) -> Partition:
         return Partition(shape="one-way", source=source, dest=dest)
 
-    def _delay(self, source: str, dest: list[TargetEntry]) -> UnscheduledFault:
+    def _delay(self, source: str, dest: list[TargetEntry]) -> PlannedStep:
         """Return a slow link: from a delay that only reorders messages, to one after which their terms are old."""
         amount_s = round(MAX_DELAY_S * 10 ** self.random.uniform(-2, 0), 3)
-        return _step("slow-node", Delay(source=source, dest=dest, amount=Range(amount_s, amount_s)), self._noticed_s())
+        return PlannedStep(
+            "slow-node", Delay(source=source, dest=dest, amount=Range(amount_s, amount_s)), self._noticed_s()
+        )
 
-    def _restart(self, name: str, target: str | list[TargetEntry]) -> UnscheduledFault:
-        return _step(name, Crash(target=target), QUICK_S.draw(self.random))
+    def _restart(self, name: str, target: str | list[TargetEntry]) -> PlannedStep:
+        return PlannedStep(name, Crash(target=target), QUICK_S.draw(self.random))
 
     def _noticed_s(self) -> float:
         return NOTICED_S.draw(self.random)
@@ -244,7 +243,7 @@ class _Replicas:
         return (LAG_S if self.random.random() < LAG_SHARE else NOTICED_S).draw(self.random)
 
 
-def _actions_without_restart(plan: Sequence[UnscheduledFault], system: ServiceSystem) -> list[UnscheduledFault]:
+def _actions_without_restart(plan: Sequence[PlannedStep], system: ServiceSystem) -> list[PlannedStep]:
     """Return the plan's single actions, except upgrades: a correct node may refuse to start without its peers."""
     upgrades = {
         name for service in system.services.values() for name, action in service.actions.items() if action.start
@@ -253,7 +252,7 @@ def _actions_without_restart(plan: Sequence[UnscheduledFault], system: ServiceSy
     return [step for step in actions if isinstance(step.fault, Operator) and step.fault.command not in upgrades]
 
 
-def _restart_behind_link(plan: Sequence[UnscheduledFault], random: Random) -> Iterator[UnscheduledFault]:
+def _restart_behind_link(plan: Sequence[PlannedStep], random: Random) -> Iterator[PlannedStep]:
     """Yield each partition and delay of an application's plan with one of its quick crashes."""
     crashes = [step for step in plan if isinstance(step.fault, Crash) and step.length_s <= QUICK_S.high]
     for step in plan:
@@ -261,9 +260,5 @@ def _restart_behind_link(plan: Sequence[UnscheduledFault], random: Random) -> It
             yield step._replace(during=random.choice(crashes))
 
 
-def _step(name: str, fault: Fault, length_s: float, during: UnscheduledFault | None = None) -> UnscheduledFault:
-    return UnscheduledFault(name, fault, length_s, rank=0, during=during)
-
-
-def _numbered(step: UnscheduledFault, number: int) -> UnscheduledFault:
+def _numbered(step: PlannedStep, number: int) -> PlannedStep:
     return step._replace(name=f"{step.name}-{number}", during=step.during and _numbered(step.during, number))

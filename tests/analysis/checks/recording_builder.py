@@ -63,6 +63,7 @@ def make_run_info(nodes: int = 3, **overrides) -> RunInfo:
     defaults = {
         "experiment": "told",
         "nodes": names,
+        "subject_kind": "pattern" if overrides.get("pattern") else "history",
         "pattern": "",
         "placement": {},
         "options": {},

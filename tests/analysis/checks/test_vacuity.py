@@ -89,7 +89,7 @@ def test_only_patterns_must_send_across_a_partition(pattern, is_conclusive):
         (lambda: _steady_run().fault_row("armed", name="crash"), '"crash" did not start'),
         (lambda: _steady_run().call("cas", 0, 9, "fail:not-supported"), "No cas succeeded, of 1 sent"),
         (
-            lambda: _steady_run(sees_messages=False).fault(
+            lambda: _steady_run(subject_kind="service").fault(
                 FAULT_START_MS, FAULT_END_MS, cuts=[["n1", "n2"]], touched=0
             ),
             'kind = "crash"',

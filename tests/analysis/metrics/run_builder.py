@@ -31,6 +31,7 @@ def make_run_info(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0,
     defaults = {
         "experiment": "by-hand",
         "nodes": names,
+        "subject_kind": "history" if overrides.get("pattern") == "" else "pattern",
         "pattern": "raft-election",
         "sees_disks": True,
         "placement": {"voter": names},

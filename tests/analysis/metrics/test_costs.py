@@ -24,7 +24,7 @@ def test_only_messages_between_nodes_during_the_workload_count():
 
 
 def test_unobservable_costs_have_no_value():
-    run = RunBuilder(pattern="", sees_messages=False, sees_disks=False).call(0, 1).message(0, "c1", "n1")
+    run = RunBuilder(pattern="", subject_kind="service", sees_disks=False).call(0, 1).message(0, "c1", "n1")
     assert values_by_phase(run, "messages-per-operation") == values_by_phase(run, "syncs-per-operation") == {}
 
 

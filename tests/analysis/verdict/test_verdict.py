@@ -223,7 +223,7 @@ WHY_BUSY = (
     ],
 )
 def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdict):
-    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True)
+    run = _served_run(events, leader_event="became_leader", pattern="raft")
     expect = ExpectTable(verdict="fail" if violates else "pass", violates=violates)
     result = _judge(run.events(BUSY), expect, checks=[check])
     assert result.verdict == verdict
@@ -242,7 +242,7 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
     ],
 )
 def test_script_delays_explain_only_a_missing_failure(events, violates, verdict, exit_code):
-    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True).events(
+    run = _served_run(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
         f" slowdown_needed=3 shortest_timer_ns=20e6 delays={_delays_throughout(length_ms=9)}"
     )
@@ -333,7 +333,7 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
     ],
 )
 def test_short_stalls_cause_no_failure_and_are_named_only_if_they_matter(events, expect, verdict):
-    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True).events(
+    run = _served_run(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=80e6 timeout_key=wait shortest_timer_ns=20e6"
         f" resource=disk delays={_delays_throughout(length_ms=60)}"
     )

@@ -86,8 +86,8 @@ class LeaderReplaced:
 class LeaderStepsDown:
     """No two nodes still claim to lead when `recovery_timeout` has passed since the fault that separated them.
 
-    Any fault counts, also a cut of one link. The default plan keeps a fault for as long as two nodes lead. If one of
-    yours ends earlier, when both have led for over 5 s, the result is unknown: only its end may have stopped them.
+    Any fault counts, also a cut of one link. With `until = "one-leader"`, it lasts while two nodes lead. If another
+    one ends earlier, when both have led for over 5 s, the result is unknown: only its end may have stopped them.
 
     `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
     """
@@ -97,7 +97,7 @@ class LeaderStepsDown:
 
     def judge(self, recording: Recording) -> CheckResult:
         timeout_ns = recording.info.recovery_timeout_ns
-        if not timeout_ns:
+        if not recording.info.has_real_programs:
             return not_applicable(recording, "This check is only for services.")
 
         overlaps = overlaps_of(recording, only_running=True)  # A paused node cannot step down.

@@ -45,7 +45,7 @@ class MinoritySilent:
                     return _report_minority_answer(recording, call, side)
 
         # A built-in pattern passes a run that never had a minority. In all other cases, a pass needs a request to one.
-        needs_request = bool(sides) or not recording.info.pattern
+        needs_request = bool(sides) or recording.info.subject_kind != "pattern"
         if needs_request and not request_count:
             # The lease must expire first. After that, clients get one second to send requests.
             advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."

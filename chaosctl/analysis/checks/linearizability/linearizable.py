@@ -106,7 +106,7 @@ def judge_objects(
             remaining_budget = max(0, remaining_budget - result.configurations)
             if result.is_linearizable is False:  # None means that the budget ran out.
                 violations[key] = result
-                if not (recording.info.is_stepwise or recording.info.recovery_timeout_ns):
+                if not recording.info.has_real_programs:
                     break
             elif result.is_linearizable:
                 del undecided[key]

@@ -141,7 +141,7 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
     """Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait."""
     info = recording.info
     had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
-    return operation.error == "net-timeout" and info.is_lossy and not info.repairs_loss and had_few_attempts
+    return operation.error == "net-timeout" and info.is_lossy and info.sees_messages and had_few_attempts
 
 
 # Wording.

@@ -16,7 +16,7 @@ def says(node, leader=None, own_id=None):
 def agreement(events):
     info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_leader_request": True}
     events = f"@0 n1 became_leader term=0; {says('n1', 'n1')} {events}"
-    run = RecordingBuilder(events, recovery_timeout_ns=4000 * MS, **info)
+    run = RecordingBuilder(events, subject_kind="service", recovery_timeout_ns=4000 * MS, **info)
     return run.fault(1000, 2000).check("leader-agreed")
 
 

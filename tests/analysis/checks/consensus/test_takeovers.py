@@ -13,7 +13,9 @@ def polled(events, until_ms, kind="partition", nodes=3, until="takeover", timeou
     info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_terms": False}
     if until_ms > END_MS:
         info["end_ns"] = (until_ms + 1000) * MS
-    run = RecordingBuilder(f"@0 n1 {LEADS}; {events}", nodes, recovery_timeout_ns=timeout_ms * MS, **info)
+    run = RecordingBuilder(
+        f"@0 n1 {LEADS}; {events}", nodes, subject_kind="service", recovery_timeout_ns=timeout_ms * MS, **info
+    )
     return run.fault(1000, until_ms, kind=kind, targets=["n1"], keys={"until": until})
 
 
@@ -125,6 +127,11 @@ def test_checks_of_terms_have_no_result_without_terms(check):
 @pytest.mark.parametrize(("paused", "verdict"), [("n1", "pass"), ("n3", "fail")])
 def test_a_leader_that_reports_its_own_terms_need_not_step_down_while_it_is_paused(paused, verdict):
     events = "@0 n1 became_leader term=1; @2000 n2 became_leader term=2; @7100 n1 stepped_down term=1"
-    info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "recovery_timeout_ns": 4000 * MS}
+    info = {
+        "leader_event": "became_leader",
+        "stepped_down_event": "stepped_down",
+        "subject_kind": "service",
+        "recovery_timeout_ns": 4000 * MS,
+    }
     run = RecordingBuilder(events, 3, **info).fault(1000, 7000, kind="pause", targets=[paused])
     assert run.check("leader-steps-down").result == verdict

@@ -43,7 +43,11 @@ def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(serve
 
 
 def test_a_fault_that_never_started_does_not_excuse_a_service_that_hangs():
-    run = RecordingBuilder(GAVE_UP, sees_messages=False).call("read", 0, 5).call("read", 1000, 2000, "info:net-timeout")
+    run = (
+        RecordingBuilder(GAVE_UP, subject_kind="service")
+        .call("read", 0, 5)
+        .call("read", 1000, 2000, "info:net-timeout")
+    )
     assert run.check("progress").result == "fail"
     assert run.fault_row("never", 8000).check("progress").result == "fail"
 

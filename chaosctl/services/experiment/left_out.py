@@ -1,0 +1,110 @@
+"""Which steps does a system not get, and why? A report lists them under "Not tried".
+
+The reasons are keyed by the name of a step in `default_plan.py`, by a kind of fault, or by one of its keys.
+"""
+
+from collections.abc import Collection
+
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults import FAULTS
+from chaosctl.faults.node_faults import Crash
+from chaosctl.services.experiment.connections import has_peers, transport_of
+from chaosctl.services.experiment.model import NO_WORKLOAD, ServiceExperiment, ServiceSystem
+
+ONLY_BETWEEN_SERVICES = "the default faults hit only links between services"
+
+_NEEDS_STREAMS = 'it needs network = "streams"'
+_LEAVE_OUT = "the file says leave_out = true"
+
+_EXCLUDED_BY_PROMISE = {"no-fsync": ("power-cut", "hold-syncs"), "no-durability": ("crash", "power-cut", "hold-syncs")}
+
+
+def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
+    """Return the reason for each step that does not suit the system or its promises."""
+    system, promises = experiment.system, experiment.expect.promises
+    reasons: dict[str, str] = {}
+    for promise, steps in _EXCLUDED_BY_PROMISE.items():
+        if promise in promises:
+            reasons = dict.fromkeys(steps, f'the file says promise = "{promise}"')
+    if system.is_single_service and len(system.node_names()) == 1:
+        reasons = dict.fromkeys(("reset", "delay", "partition", "half-open"), "there is only one node") | reasons
+    if not system.is_single_service:
+        reasons |= _of_application(experiment)
+    if transport_of(experiment) == "packets":
+        reasons.setdefault("half-open", _NEEDS_STREAMS)
+
+    if elects and len(system.leader_candidates()) > 1 and "no-failover" in promises:
+        reasons["takeover"] = 'the file says promise = "no-failover"'
+    if not elects and system.is_single_service and len(system.node_names()) > 1 and not system.tested_server:
+        reasons["takeover"] = "without a `leader` request, chaosctl cannot wait for a new leader"
+    if experiment.workload.kind == NO_WORKLOAD:
+        reasons = _of_election(system, reasons)
+    return reasons | _of_actions(system, reasons)
+
+
+def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> list[str]:
+    """Return the kinds of fault that an experiment lacks, except those that `left_out` explains."""
+    tried = {fault.kind for fault in experiment.faults}
+    tried |= {"power-cut" for fault in experiment.faults if isinstance(fault, Crash) and fault.disk == POWER_CUT}
+    meaningless = {"stall", "disconnect", "command", "operator", "disk", *([] if experiment.has_labels else ["status"])}
+    kinds = [kind for kind in (*FAULTS, "power-cut") if kind not in {*tried, *left_out, *meaningless}]
+    return [*kinds, "slow disks", "disk errors", "damaged files", "SIGTERM"]
+
+
+def own_clusters(experiment: ServiceExperiment) -> list[str]:
+    """Return the user's programs whose replicas talk to each other, such as a primary and its standby."""
+    programs = {} if experiment.has_own_requests else experiment.system.services
+    return [
+        name
+        for name, service in programs.items()
+        if has_peers(service) and service.start and not (service.stub or service.leave_out or service.container)
+    ]
+
+
+def action_label(system: ServiceSystem, service: str, name: str) -> str:
+    """Return what the names of steps call an action."""
+    return name if len(system.services) == 1 else f"{name}-of-{service}"
+
+
+def _of_application(experiment: ServiceExperiment) -> dict[str, str]:
+    reasons = {}
+    for name, service in experiment.system.services.items():
+        if service.leave_out:
+            reasons[f"faults of {name}"] = _LEAVE_OUT
+        elif has_peers(service) and name not in own_clusters(experiment):
+            reasons[f"faults between the replicas of {name}"] = ONLY_BETWEEN_SERVICES
+    if transport_of(experiment) == "packets":
+        reasons["burst"] = _NEEDS_STREAMS
+    return reasons
+
+
+def _of_election(system: ServiceSystem, left_out: dict[str, str]) -> dict[str, str]:
+    """Return what a service without clients does not get. Its only data are its terms, which a majority remembers."""
+    if len(system.services) > 1:
+        return left_out | {"burst": "there are no clients"}
+    reasons = dict(left_out)
+    why_forgetful = reasons.pop("crash", "")
+    texts = [system.environment, *(table.templates() for table in system.services.values())]
+    if system.has_terms and "{data}" not in str(texts):
+        why_forgetful = "the nodes get no {data} folder in which to keep their terms"
+    if why_forgetful:
+        reasons |= dict.fromkeys(("restart-in-partition", "crash-all", "power-cut"), why_forgetful)
+    return reasons
+
+
+def _of_actions(system: ServiceSystem, left_out: dict[str, str]) -> dict[str, str]:
+    """Return the steps of the actions that the plan must not do, each with the reason."""
+    if not any(service.actions for service in system.services.values()):
+        return {"operator": "the file declares no `actions`"}
+    reasons: dict[str, str] = {}
+    for name, service in system.services.items():
+        for action_name, action in service.actions.items():
+            why = left_out.get("crash") if action.start else None  # An upgrade restarts the node.
+            if service.stub:
+                why = "the file says stub = true"
+            elif action.leave_out or service.leave_out:
+                why = _LEAVE_OUT
+            if why:
+                label = action_label(system, name, action_name)
+                reasons |= dict.fromkeys((f"action-{label}", f"crash-after-{label}"), why)
+    return reasons

@@ -1,0 +1,75 @@
+"""Turns planned steps into ordinary `[[faults]]`, one after the other.
+
+Each fault then says in its own keys all that it does. So a saved file needs no knowledge of the plan that it came from.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from chaosctl.experiment.fault_table import ONE_LEADER
+from chaosctl.experiment.values import Range
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.partition import Partition
+
+FIRST_FAULT_AT_S = 1.5
+
+
+GAP_S = 0.4
+"""Time between the recovery from one fault and the start of the next."""
+
+
+class PlannedStep(NamedTuple):
+    """A fault before it has a start time."""
+
+    name: str
+    fault: Fault
+    """Without its name and its times."""
+    length_s: float
+    rank: int = 0
+    """If not all faults fit into `duration`, rank 0 is kept first, then rank 1, and so on."""
+    during: "PlannedStep | None" = None
+    """The fault with which it forms a pair (step.py)."""
+
+    @property
+    def step_length_s(self) -> float:
+        return max(self.length_s, self.during.length_s if self.during else 0)
+
+    @property
+    def crashes(self) -> bool:
+        return isinstance(self.fault, Crash) or bool(self.during and self.during.crashes)
+
+    def is_among(self, words: Collection[str]) -> bool:
+        """Return whether the words name this fault, its kind, or one of its keys such as `burst`."""
+        is_named = any(word in words for word in (self.name, self.fault.kind, *self.fault.model_fields_set))
+        return is_named or bool(self.during and self.during.is_among(words))
+
+
+def schedule(steps: Sequence[PlannedStep], stretch: float, *, elects: bool = False) -> list[Fault]:
+    """Return the faults of these steps, with all times multiplied by `stretch`.
+
+    If the system `elects` a leader, each fault that may split its brain lasts until only one node leads.
+    """
+    faults = []
+    at_s = FIRST_FAULT_AT_S
+    for step in steps:
+        for part in filter(None, [step, step.during]):
+            keys: dict[str, object] = {"name": part.name, "at": rounded(stretch * at_s), "adaptive": True}
+            if part.length_s:
+                keys["duration"] = rounded(stretch * part.length_s)
+            may_split_brain = isinstance(part.fault, Partition) or (isinstance(part.fault, Delay) and not step.during)
+            if elects and may_split_brain and not part.fault.is_failover():
+                keys["until"] = ONE_LEADER
+            faults.append(part.fault.model_copy(update=keys))
+        at_s += step.step_length_s + GAP_S
+    return faults
+
+
+def needed_s(steps: Sequence[PlannedStep]) -> float:
+    """Return the `duration` of an experiment with these steps."""
+    return round(FIRST_FAULT_AT_S + sum(step.step_length_s + GAP_S for step in steps), 3)
+
+
+def rounded(seconds: float) -> Range:
+    return Range(round(seconds, 3), round(seconds, 3))
