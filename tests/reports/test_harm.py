@@ -24,14 +24,16 @@ NODES = ("n1", "n2")
 
 
 def service(workload="key-value", **info):
-    info = {"has_chosen_faults": True, "leader_event": None, "subject_kind": "service"} | info
+    info = {"leader_event": None, "subject_kind": "service"} | info
     return RunBuilder(2, pattern="", workload=workload, end_ms=END_MS, recovery_timeout_ns=1000 * MS, **info)
 
 
 @pytest.fixture
 def judged(store):
-    def judge_and_store(builder, *more_checks):
+    def judge_and_store(builder, *more_checks, is_default_plan=True):
         recording = builder.recording
+        for row in recording.faults:
+            row.fault = row.fault.model_copy(update={"adaptive": is_default_plan})
         recording.faults.sort(key=lambda row: row.time)
         checks = [*promised_checks(recording.info.workload, recording.info.promises), *more_checks]
         verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
@@ -110,9 +112,10 @@ def test_a_promise_is_advised_only_if_it_would_make_the_run_right(judged, operat
     assert not promise or f'promise = "{promise}" in [expect].' in reasons(run)
 
 
-def test_a_promise_does_not_remove_a_fault_of_the_file(judged):
-    run = judged(with_faults(history(service(has_chosen_faults=False), LOST_IN_CRASH)))
-    assert "and remove that fault." in reasons(run)
+def test_no_promise_is_advised_against_a_fault_of_the_file(judged):
+    run = judged(with_faults(history(service(), LOST_IN_CRASH)), is_default_plan=False)
+    assert run.verdict.verdict == "fail"
+    assert "promise" not in reasons(run)
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import tomli
 
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.running import run_one
-from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
 from chaosctl.reports.steps import step_rows, untested_notes
@@ -132,12 +133,41 @@ def test_a_cut_link_lasts_until_one_of_two_leaders_steps_down(bug):
 
 
 @pytest.mark.processes
+@pytest.mark.parametrize(
+    ("bug", "name", "link"),
+    [
+        pytest.param("counts-who-it-hears", "cut-leader-link-1", ["n1", "n2"], marks=pytest.mark.thorough),
+        pytest.param("none", "cut-leader-link-2", ["n1", "n3"], marks=pytest.mark.conformance),
+    ],
+)
+def test_one_renamed_step_of_a_saved_plan_does_what_it_did_there(bug, name, link):
+    saved = tomli.loads(dump(plan(ELECTION, bug, "recovery_timeout=6s").experiment))
+    faults = [fault | {"name": "mine", "at": "1s"} for fault in saved["faults"] if fault["name"] == name]
+    Path("saved.toml").write_text(dump_tables(saved | {"faults": faults, "duration": "4s"}))
+    finished = run_one(
+        load_plan(Path("saved.toml"), seed=1, overrides=(), simulate=False), Path("results"), simulate=False
+    )
+    assert Phases.of(finished.recording).faults[0].row.targets == link or skip_at_end(finished.verdict.disturbance)
+    if bug == "none":
+        assert ends_as(finished.verdict, "pass"), finished.verdict.why
+    else:
+        assert fails_given_time("leader-steps-down", finished.recording)
+
+
+@pytest.mark.parametrize("keys", [STORE, ELECTION, STORE + ELECTION])
+def test_a_saved_plan_loads_as_the_same_experiment(keys):
+    experiment = plan(keys, "none").experiment
+    Path("saved.toml").write_text(dump(experiment))
+    assert load_plan(Path("saved.toml"), seed=1, overrides=(), simulate=False).experiment == experiment
+
+
+@pytest.mark.processes
 @pytest.mark.conformance
 def test_later_faults_outlast_a_slow_takeover_and_quick_restarts_stay_quick():
     finished = run_steps(ELECTION, "slow", ["pause-leader", "isolate-follower", "restart-follower"])
     _, isolation, restart = (fault.end_ns - fault.start_ns for fault in Phases.of(finished.recording).faults)
     assert restart < 3.6 * NS_PER_S < isolation
-    assert "so chaosctl made later faults last up to" in notes_of(finished)
+    assert "so chaosctl made faults last up to" in notes_of(finished)
 
 
 @pytest.mark.processes
@@ -167,6 +197,7 @@ def test_the_plan_fits_the_cluster_and_its_promises(keys, override, present, abs
     assert not absent & names
 
 
-@pytest.mark.parametrize(("override", "hooks_writes"), [("stepwise=true", False), ("stepwise=false", True)])
-def test_a_hold_before_a_crash_does_not_slow_every_write(override, hooks_writes):
-    assert plan(STORE, "none", override).experiment.has_lasting_disk_fault == hooks_writes
+@pytest.mark.parametrize(("stepwise", "hooks_writes"), [(True, False), (False, True)])
+def test_a_hold_before_a_crash_does_not_slow_every_write(stepwise, hooks_writes):
+    experiment = plan(STORE, "none").experiment.model_copy(update={"stepwise": stepwise})
+    assert experiment.has_lasting_disk_fault == hooks_writes

@@ -18,7 +18,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.leadership import Overlap, leader_failures, overlaps_of, terms_of
+from chaosctl.analysis.history.leadership import LeaderFailure, Overlap, leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
@@ -35,6 +35,14 @@ MAX_UNEXPLAINED_OVERLAP_NS = 5 * NS_PER_S
 """If two nodes have led for longer, and still do when their fault ends, they may never have stopped by themselves."""
 
 
+class AwaitedTakeover:
+    """A fault has waited for a takeover from a leader."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        why = 'No fault with until = "takeover" hit a leader.'
+        return None if _counted_failures(recording) else not_applicable(recording, why)
+
+
 class LeaderReplaced:
     """Another node takes over within `recovery_timeout` after each fault with `until = "takeover"`.
 
@@ -46,14 +54,10 @@ class LeaderReplaced:
     """
 
     timing = Timing.TRUE_TIMES
-    needs = (CompleteRun(),)
+    needs = (CompleteRun(), AwaitedTakeover())
 
     def judge(self, recording: Recording) -> CheckResult:
-        repeated = {event.fault for event in events_of(recording, StepRepeated)}
-        failures = [failure for failure in leader_failures(recording) if failure.fault.row.name not in repeated]
-        if not failures:
-            return not_applicable(recording, 'No fault with until = "takeover" hit a leader.')
-
+        failures = _counted_failures(recording)
         result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
         for fault, old_term, successor in failures:
             if successor:
@@ -146,3 +150,8 @@ def _unless_machine_was_busy(finding: CheckResult, recording: Recording, start_n
     if time_lost_ns(recording, start_ns, end_ns, (end_ns - start_ns) / 20) > (end_ns - start_ns) / 2:
         return suspected_on_busy_machine(finding, recording)
     return finding
+
+
+def _counted_failures(recording: Recording) -> list[LeaderFailure]:
+    repeated = {event.fault for event in events_of(recording, StepRepeated)}
+    return [failure for failure in leader_failures(recording) if failure.fault.row.name not in repeated]
