@@ -48,16 +48,16 @@ runs:
       run: |
         read -ra options <<< "${CHAOS_OPTIONS//$'\n'/ }"
         # With exec, the signal that cancels a job reaches chaosctl, which then stops its nodes.
-        exec "$CHAOS_FOLDER/venv/bin/chaosctl" run "${options[@]}" --results "$CHAOS_FOLDER/results" -- "$CHAOS_EXPERIMENTS"
+        exec "$CHAOS_FOLDER/venv/bin/chaosctl" run "${options[@]}" --results "$CHAOS_FOLDER/results" \
+          --junit "$CHAOS_FOLDER/results/junit.xml" --html -- "$CHAOS_EXPERIMENTS"
 
-    - name: Write the reports
+    - name: Write the metrics
       if: always() && steps.install.outputs.folder
       shell: bash
       env:
         CHAOS_FOLDER: ${{ steps.install.outputs.folder }}
       run: |
         cd "$CHAOS_FOLDER"
-        venv/bin/chaosctl report --html --junit
         venv/bin/chaosctl report --csv > results/metrics.csv
 
     - name: Upload the reports

@@ -101,8 +101,9 @@ def main() -> None:
     """Write the files."""
     for name, text in pages().items():
         (FOLDER / name).write_text(text, encoding="utf-8")
-    schema = json.dumps(document.schema(), indent=2) + "\n"
-    (ROOT / "schemas" / "report.schema.json").write_text(schema, encoding="utf-8")
+    for name, struct in (("report", document.Report), ("summary", document.RunSummary)):
+        schema = json.dumps(document.schema(struct), indent=2) + "\n"
+        (ROOT / "schemas" / f"{name}.schema.json").write_text(schema, encoding="utf-8")
 
 
 def pages() -> dict[str, str]:

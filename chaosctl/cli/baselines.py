@@ -1,4 +1,4 @@
-"""Saves, reads and compares baselines for `report --save-baseline`, `run --baseline` and `sweep --baseline`.
+"""Saves, reads and compares baselines for `run --simulate --save-baseline`, `run --baseline` and `sweep --baseline`.
 
 A baseline is a file with the results of simulating an experiment with fixed seeds. Repeating these simulations later
 shows whether a change made the system worse.
@@ -8,14 +8,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import typer
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.output import print_notice
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
-from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
@@ -40,16 +38,16 @@ class SavedBaseline:
         return replace(comparison, results=str(results), overrides=list(self.overrides))
 
 
-def save_baselines(names: Sequence[str]) -> None:
+def save_baselines(names: Sequence[str], overrides: Sequence[str]) -> None:
     """Simulate each experiment and save its baseline beside its file. All files are validated first."""
-    files = [find_experiment(name) for name in expand_folders(names, print_notice)]
+    files = [find_experiment(name) for name in names]
     # Planning proves that a file can be simulated. Its seed is irrelevant, because a baseline has seeds of its own.
-    plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
+    plans = [load_plan(file, seed=0, overrides=overrides, simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):
         baseline_file = baseline.path_of(file)
         with naming_errors(str(file), when=len(files) > 1):
             baseline.save(baseline.create(plan.experiment, core_count()), baseline_file)
-        typer.echo(str(baseline_file))
+        print_notice(f"Saved {baseline_file}")
 
 
 def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[SavedBaseline]:

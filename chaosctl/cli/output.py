@@ -1,7 +1,7 @@
 """Where commands write their results: standard output, HTML files, and GitHub Actions.
 
 `--json` prints one object per line, as specified in schemas/commands.schema.json. The report of a run has its own
-schema, schemas/report.schema.json.
+schemas: summary.schema.json, and report.schema.json with `--all`.
 
 In GitHub Actions, an *annotation* is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows
 at that line of the file. The *job summary* is Markdown that GitHub shows on the page of the workflow run.

@@ -24,7 +24,7 @@ from chaosctl.play.live import Live
 from chaosctl.play.server import Result, Server
 from chaosctl.play.simulated import Simulated
 from chaosctl.reports.commands import run_command
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.terminal.parts import MAX_TEXT_WIDTH
 from chaosctl.support.errors import ChaosctlError, ExitCode
@@ -79,7 +79,7 @@ def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
     console = Console(width=MAX_TEXT_WIDTH, file=(report := io.StringIO()), color_system=None, highlight=False)
     screen.render(run, console)
     command = run_command(game.file, *["--simulate"] * game.is_simulated, results=results)
-    return Result(story_of(run).label, report.getvalue(), game.file.read_text(encoding="utf-8"), command)
+    return Result(summary_of(run).label, report.getvalue(), game.file.read_text(encoding="utf-8"), command)
 
 
 @contextmanager

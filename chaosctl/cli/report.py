@@ -1,27 +1,23 @@
 """`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, CSV, HTML or JUnit XML.
 
-It can also print a transcript of all messages, or save a *baseline*: results with which later runs are compared.
+It can also print a transcript of all messages.
 Other commands call `print_run` to show the run that they have just recorded.
 """
 
-import time
-from collections.abc import Callable
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
-import msgspec
 import typer
 
 from chaosctl.analysis.history.files.folder import (
     HTML_INDEX_FILE,
     HTML_REPORT_FILE,
-    JUNIT_FILE,
-    create_run_folder,
     write_text,
 )
 from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each_origin, read_origin
-from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
+from chaosctl.analysis.history.files.run_lookup import CommandRuns, find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
 from chaosctl.cli.options import AsCsv, RecordedResults, parse_seconds
@@ -33,22 +29,22 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable, shell_argument
 from chaosctl.support.units import NS_PER_S
 
+AsHtml = Annotated[bool, typer.Option("--html", help="Write report.html for each run, and index.html for all results.")]
+JunitFile = Annotated[Path | None, typer.Option(metavar="FILE", help="Write one JUnit file for all runs, for CI.")]
+
 
 def report(
     runs: Annotated[list[str] | None, typer.Argument()] = None,
     *,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print a summary of each run as one JSON object.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
     as_csv: AsCsv = False,
-    as_html: Annotated[bool, typer.Option("--html", help="Write report.html, and index.html for all results.")] = False,
-    as_junit: Annotated[bool, typer.Option("--junit", help="Write junit.xml to the run folder, for CI.")] = False,
+    as_html: AsHtml = False,
+    junit: JunitFile = None,
     as_transcript: Annotated[
         bool, typer.Option("--transcript", help="Print every event and message, one per line.")
     ] = False,
-    save_baseline: Annotated[
-        bool, typer.Option("--save-baseline", help="Simulate the experiments RUNS and save a baseline for each.")
-    ] = False,
-    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only the main ones.")] = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Show all facts and metrics, also with --json.")] = False,
     start: Annotated[
         str | None, typer.Option("--from", metavar="TIME", help="Start the transcript at this time: 1500ms.")
     ] = None,
@@ -66,16 +62,12 @@ def report(
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
-    as_files = as_html or as_junit
-    if [as_json, as_csv, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
-        raise BadInput(
-            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit)."
-        )
+    as_files = as_html or junit is not None
+    if [as_json, as_csv, as_markdown, as_transcript, as_files].count(True) > 1:
+        raise BadInput("choose one of --json, --csv, --markdown, --transcript, or files (--html, --junit).")
 
-    if save_baseline:
-        _save_baselines(runs or [])
-    elif as_files:
-        _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
+    if as_files:
+        _write_files(runs or [], results, junit, as_html=as_html)
     elif as_csv:
         _print_csv(runs or [], results)
     elif as_transcript:
@@ -86,19 +78,12 @@ def report(
         # A page for CI has them in full. A script that reads the JSON of one file still gets a single object.
         in_full = [run for run in hidden if as_markdown or (as_json and not _shares_file(run, folders))]
         for folder in in_full + folders:
-            print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+            with showing_progress():
+                print_run(read_run(folder), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
         for run in hidden:
             if run not in in_full:
                 name = distinct_name(printable(run.parent.name), run)
                 typer.echo(f"! {name} was not as expected: chaosctl report {shell_argument(run)}", err=as_json)
-
-
-def _save_baselines(experiments: list[str]) -> None:
-    if not experiments:
-        raise BadInput("--save-baseline: name at least one experiment.")
-    from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
-
-    save_baselines(experiments)
 
 
 def _hidden_failures(names: list[str], shown: list[Path], results: Path) -> list[Path]:
@@ -127,17 +112,16 @@ def _shares_file(run: Path, others: list[Path]) -> bool:
 
 @showing_progress()
 def print_run(
-    folder: Path, *, as_json: bool = False, as_markdown: bool = False, quiet: bool = False, show_all: bool = False
+    run: StoredRun, *, as_json: bool = False, as_markdown: bool = False, quiet: bool = False, show_all: bool = False
 ) -> None:
-    """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
-    run = read_run(folder)
+    """Print one run, or with `quiet` only its verdict."""
     # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report.
-    if (result := read_search_result(folder)) is not None:
+    if (result := read_search_result(run.folder)) is not None:
         print_search_result(result, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
     elif as_json:
         from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
-        print_json(document.as_json(run))
+        print_json(document.as_json(run) if show_all else document.summary_json(run))
     elif as_markdown:
         from chaosctl.reports.ci import markdown  # noqa: PLC0415 - slow to import.
 
@@ -157,14 +141,11 @@ def print_search_result(
         typer.echo(result.text(stdout_symbols(), terminal_width(), show_all=show_all))
 
 
-def print_comparison(comparison: BaselineComparison, *, as_json: bool = False, quiet: bool = False) -> None:
+def print_comparison(comparison: BaselineComparison, *, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
     from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
 
-    if as_json:
-        print_json({"baseline": msgspec.to_builtins(comparison)})
-    else:
-        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
+    typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
 
 
 def _print_csv(names: list[str], results: Path) -> None:
@@ -214,56 +195,52 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
 # Reports as files in the results folder.
 
 
-def _write_files(runs: list[str], results: Path, *, as_html: bool, as_junit: bool) -> None:
+def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html: bool) -> None:
     """Write the reports of these runs, or else of the last command. With `as_html`, also write the index."""
-    from chaosctl.reports.html import index  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.html.index import has_only_searches  # noqa: PLC0415 - slow to import.
 
     try:
-        if runs:
-            folders = find_runs(runs, results)
-            _write_reports(_hidden_failures(runs, folders, results) + folders, as_html=as_html, as_junit=as_junit)
-        elif not as_html or not index.has_only_searches(results):
-            _write_last_command(results, as_html=as_html, as_junit=as_junit)
+        if runs or junit or not has_only_searches(results):
+            command = CommandRuns() if runs else read_last_command(results)
+            folders = find_runs(runs, results) if runs else command.folders(results)
+            folders = _hidden_failures(runs, folders, results) + folders
+            if junit:
+                write_junit(junit, folders, command.errors)
+                typer.echo(str(junit))
+            elif command.errors:
+                typer.echo(
+                    f"No report of {', '.join(command.errors)}: the last command got no result for it.", err=True
+                )
+            for folder in folders if as_html else ():
+                typer.echo(str(_write_page(folder)))
     finally:  # One damaged run must not cost a CI job the overview of the others.
-        if as_html:
-            with showing_progress(), progress.step(f"Writing {HTML_INDEX_FILE}"):
-                file = index.write_index(results)
-            if file:
-                typer.echo(str(file))
+        if as_html and (index := write_index(results)):
+            typer.echo(str(index))
 
 
 @showing_progress()
-def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
-    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
+def write_junit(file: Path, folders: Sequence[Path], errors: Mapping[str, str]) -> None:
+    """Write one file for these runs, and for the experiments that gave none. Raises RunError and BadInput."""
     from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
+
+    if file.suffix != ".xml":  # It may be the next argument, such as an experiment, which must not be overwritten.
+        raise BadInput(f"--junit: needs the name of a file that ends in .xml, not {file}.")
+    with suppress(OSError):  # `write_text` reports it.
+        file.parent.mkdir(parents=True, exist_ok=True)
+    write_text(file, junit.render(map(read_run, folders), errors))
+
+
+def write_index(results: Path) -> Path | None:
+    """Write index.html with the pages that it links to. Return its path, or None if there are no results."""
+    from chaosctl.reports.html import index  # noqa: PLC0415 - slow to import.
+
+    with showing_progress(), progress.step(f"Writing {HTML_INDEX_FILE}"):
+        return index.write_index(results)
+
+
+def _write_page(folder: Path) -> Path:
     from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
-    renderers: dict[str, Callable[[StoredRun], str]] = {}
-    if as_html:
-        renderers[HTML_REPORT_FILE] = page.render
-    if as_junit:
-        renderers[JUNIT_FILE] = junit.render
-
-    for folder in folders:
-        run = read_run(folder)
-        for name, render in renderers.items():
-            with progress.step(f"Writing {name}"):
-                write_text(folder / name, render(run))
-            typer.echo(str(folder / name))
-
-
-def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:
-    """Write the reports of all runs of the last command. Experiments that gave no run are errors in JUnit."""
-    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
-
-    command = read_last_command(results)
-    folders = command.folders(results)
-    _write_reports(_hidden_failures([], folders, results) + folders, as_html=as_html, as_junit=as_junit)
-    if command.errors and as_junit:
-        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        # These experiments have no run folder, so their errors get one of their own.
-        file = create_run_folder(results, "not-run", 0, now) / JUNIT_FILE
-        write_text(file, junit.render_errors(command.errors))
-        typer.echo(str(file))
-    elif command.errors:
-        typer.echo(f"No report of {', '.join(command.errors)}: the last command got no result for it.", err=True)
+    with showing_progress(), progress.step(f"Writing {HTML_REPORT_FILE}"):
+        write_text(folder / HTML_REPORT_FILE, page.render(read_run(folder)))
+    return folder / HTML_REPORT_FILE

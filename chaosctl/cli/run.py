@@ -2,10 +2,9 @@
 
 All files are validated before the first one runs. After that, an error in one experiment does not stop the others,
 but Ctrl-C does. With --baseline, each experiment is also compared with its saved results: see `baselines.py`.
-With --time, each experiment is a series of runs: see `series.py`.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -13,25 +12,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from rich.text import Text
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
-from chaosctl.analysis.history.files.stored_run import read_results, read_run
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_results, read_run
 from chaosctl.cli import report_error_to_github
-from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, parse_seconds
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, print_notice, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
-from chaosctl.cli.report import print_comparison, print_run
+from chaosctl.cli.report import AsHtml, JunitFile, print_comparison, print_run, write_index, write_junit
 from chaosctl.cli.running import run_one, runs_on_cluster
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.commands import run_command
 from chaosctl.reports.terminal import full, screen
-from chaosctl.runner.folders import expand_folders
+from chaosctl.runner.folders import expand_folders, select
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
-from chaosctl.runner.result import RunResult, SavedRun
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
 from chaosctl.support.masking import mask
+from chaosctl.support.text import printable
 
 if TYPE_CHECKING:
     from chaosctl.cli.baselines import SavedBaseline
@@ -50,16 +51,20 @@ Slowdown = Annotated[
         "Default: chosen automatically.",
     ),
 ]
-RunTime = Annotated[
-    str | None,
+
+Keyword = Annotated[
+    str,
     typer.Option(
-        "--time",
-        metavar="TIME",
-        help="After a service's first run, go on with random faults for this long, such as 10m. Stops at a failure.",
+        "-k", metavar="WORDS", help='Run only those whose name or file has this text, as in "raft and not slow".'
     ),
+]
+SaveBaseline = Annotated[
+    bool, typer.Option("--save-baseline", help="Also simulate 20 seeds, and save their results for --baseline.")
 ]
 
 SUGGESTED_TIME = "10m"
+
+NO_RESULT = "The command ended before this experiment had a result."
 
 
 def run(
@@ -67,37 +72,44 @@ def run(
     *,
     simulate: Simulate = False,
     seed: Seed = None,
-    seconds: RunTime = None,
+    keyword: Keyword = "",
+    exit_first: Annotated[bool, typer.Option("-x", help="Stop at the first result that is not as expected.")] = False,
     slowdown: Slowdown = None,
     overrides: Overrides = None,
     baseline: WithBaseline = False,
+    save_baseline: SaveBaseline = False,
     dask: Dask = None,
     results: Results = Path("results"),
-    show_all: Annotated[bool, typer.Option("--all", help="Show the whole report, with all metrics.")] = False,
-    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
+    junit: JunitFile = None,
+    as_html: AsHtml = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Show the whole report, also with --json.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print a summary of each run as one JSON object.")] = False,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show what nodes write to stderr.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the verdict.")] = False,
 ) -> None:
     """Run experiments. Exit with 0 if they end as expected.
 
     EXPERIMENTS are files, folders, or names of built-in experiments. A folder stands for all experiments in it and in
-    its subfolders.
+    its subfolders. Of several experiments, each that ends as expected takes one line.
 
     Example: chaosctl run raft-election/leader-crash
     """
-    with recorded_command(results, " ".join(experiments)) as command, ExitStack() as stack:
-        experiments = expand_folders(experiments, print_notice)
-        has_summary = len(experiments) > 1 and not (as_json or quiet)
-        printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
-        longer_commands: dict[str, str] = {}
-        if seconds is not None and (dask or baseline):
-            raise BadInput("--time: cannot be combined with --dask or --baseline.")
+    overrides = overrides or []
+    with recorded_command(results, " ".join(experiments), junit, as_html=as_html) as command, ExitStack() as stack:
+        files = expand_folders(experiments, print_notice)
+        names = select(files, keyword)
+        is_list = len(files) > 1 or files != experiments
+        printer = _RunPrinter(
+            as_json=as_json, quiet=quiet, show_all=show_all, is_list=is_list and not (as_json or quiet)
+        )
+        if baseline and save_baseline:
+            raise BadInput("--save-baseline: replaces what --baseline compares with. Remove one of the two options.")
         if dask:
             if simulate or slowdown or verbose:
                 raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
-            runs = stack.enter_context(runs_on_cluster(dask, experiments, seed, overrides or [], results))
+            runs = stack.enter_context(runs_on_cluster(dask, names, seed, overrides, results))
         else:
-            plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
+            plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
             if baseline:  # A later run that is not compared says nothing about a regression.
                 plans = [replace(plan, origin=plan.origin and plan.origin.with_option("--baseline")) for plan in plans]
@@ -105,24 +117,22 @@ def run(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            if seconds is not None:
-                time_s = _require_series_possible(plans, experiments, seconds)
-                runs = [partial(_run_series, plan, time_s, run_here, printer) for plan in plans]
-            options = ["--time", SUGGESTED_TIME, *(word for each in overrides or [] for word in ("--set", each))]
-            longer_commands = {
-                name: run_command(name, *mask(options), results=results)
-                for name, plan in zip(experiments, plans, strict=True)
-                if plan.subject.has_default_plan
-            }
+            if plans[0].subject.has_default_plan and not is_list:
+                options = ["--time", SUGGESTED_TIME, *(word for each in overrides for word in ("--set", each))]
+                printer.longer_command = run_command(names[0], *mask(options), results=results, command="explore")
         # Read the baselines now, so that a missing one is reported before anything runs.
-        baselines = _read_baselines(experiments, overrides or []) if baseline else {}
+        baselines = _read_baselines(names, overrides) if baseline else {}
+        if save_baseline:
+            _save_baselines(names, overrides)
 
         # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.
-        command.errors = dict.fromkeys(experiments, "The command ended before this experiment had a result.")
+        command.errors = dict.fromkeys(names, NO_RESULT)
         codes: list[ExitCode] = []
-        for name, finish_run in zip(experiments, runs, strict=True):
+        for name, finish_run in zip(names, runs, strict=True):
+            if ExitCode.INTERRUPTED in codes or (exit_first and any(codes)):
+                break
             try:
-                with naming_errors(name, when=len(experiments) > 1):
+                with naming_errors(name, when=is_list):
                     result = finish_run()
             except ChaosctlError as error:
                 # The other experiments still run, so that one CI job reports on all of them.
@@ -134,21 +144,21 @@ def run(
             codes.append(result.exit_code)
 
             if baseline and not result.interrupted:
-                codes.append(_show_with_baseline(result.folder, baselines[name], results, printer))
-            elif seconds is None:  # A series has shown itself.
-                printer.show(result.folder, longer_commands.get(name, ""))
+                codes.append(_compare_with_baseline(result.folder, baselines[name], results))
             command.errors.pop(name, None)
-            printer.finish(name, result.folder)
-            if result.interrupted:
-                break
-    printer.summarize(experiments)
+            printer.show(name, result.folder)
+        printer.summarize(len(names))
     raise typer.Exit(ExitCode.worst(codes))
 
 
 @contextmanager
-def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
-    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
+def recorded_command(
+    results: Path, name: str, junit: Path | None = None, *, as_html: bool = False
+) -> Iterator[CommandRuns]:
+    """Record the runs of a command and write their reports, however it ends. An error is recorded under `name`."""
     command = CommandRuns()
+    if junit:  # Even after SIGKILL, CI must not find the green file of an earlier job.
+        write_junit(junit, [], {name: NO_RESULT})
     try:
         yield command
     except ChaosctlError as error:
@@ -156,107 +166,82 @@ def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
         raise
     finally:
         save_command(results, command)
+        if junit and (command.runs or command.errors):
+            write_junit(junit, command.folders(results), command.errors)
+        if as_html and (index := write_index(results)):
+            print_notice(str(index))
 
 
 @dataclass
 class _RunPrinter:
-    """Shows each finished run as the options ask, and then a summary of several."""
+    """Shows each finished run as the options ask. In a list, only the surprises get their report, as in pytest."""
 
     as_json: bool
     quiet: bool
-    has_summary: bool
     show_all: bool
-    summaries: list[screen.ExperimentSummary] = field(default_factory=list)
-    """One per experiment that has ended, in order. Only used if `has_summary` is set."""
+    is_list: bool
+    longer_command: str = ""
+    expected_count: int = 0
+    surprises: list[Text] = field(default_factory=list)
 
     @showing_progress()
-    def show(self, folder: Path, longer_command: str = "") -> None:
+    def show(self, name: str, folder: Path) -> None:
+        run, console = read_run(folder), full.standard_console()
+        has_expected_verdict = run.verdict is not None and run.verdict.as_expected
+        is_expected = has_expected_verdict and not run.unmet_baseline
         if self.as_json or self.quiet or self.show_all:
-            print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
+            print_run(run, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
+        elif self.is_list and is_expected:
+            console.print(screen.one_line(run, stdout_symbols()), soft_wrap=True)
         else:
-            screen.render(read_run(folder), full.standard_console(), longer_command)
+            console.line(self.is_list)
+            if is_expected or not has_expected_verdict:  # Otherwise the regression is the only news.
+                screen.render(run, console, self.longer_command)
+            if run.baseline:
+                print_comparison(run.baseline)
+            console.line(self.is_list)
 
-    @showing_progress()
-    def finish(self, name: str, folder: Path) -> None:
-        """Note a run for the summaries, once its folder has all results."""
-        if self.has_summary:
-            self.summaries.append(screen.ExperimentSummary.of(read_run(folder), stdout_symbols()))
-            typer.echo()
+        self.expected_count += is_expected
+        is_unfinished = run.recording.is_interrupted and not (run.verdict and run.verdict.verdict == "fail")
+        if self.is_list and not (is_expected or is_unfinished):
+            self.surprises.append(screen.one_line(run, stdout_symbols()))
         if in_github():
-            _report_to_github(folder, name)
+            _report_to_github(run, name)
 
     def show_error(self, name: str, error: ChaosctlError) -> None:
         print_notice(str(error))
         if in_github():
             report_error_to_github(error)
-        self.summaries.append(screen.ExperimentSummary.without_run(name, "see the error above"))
+        self.surprises.append(
+            Text.assemble(("! NO VERDICT", "bold red"), printable(f"  {name}  (see the error above)"))
+        )
 
-    def summarize(self, names: Sequence[str]) -> None:
-        """Print one line per experiment, including those that an interruption kept from starting."""
-        if not self.has_summary:
+    def summarize(self, total: int) -> None:
+        """End a list with its surprises, which may have scrolled away, and with the counts."""
+        if not self.is_list:
             return
-        skipped_names = names[len(self.summaries) :]
-        skipped = [
-            screen.ExperimentSummary.without_run(name, "not started", is_interrupted=True) for name in skipped_names
-        ]
-        screen.render_summary([*self.summaries, *skipped], full.standard_console())
+        counts = f"{self.expected_count} as expected, {len(self.surprises)} not as expected"
+        unfinished = total - self.expected_count - len(self.surprises)
+        counts += f", {unfinished} not finished" if unfinished else ""
+        last = Text(f"{count_text(total, 'experiment')}: {counts}.", style="bold")
+        full.standard_console().print("", *self.surprises, last, sep="\n", soft_wrap=True)
 
 
-def _require_series_possible(plans: list[Plan], names: Sequence[str], seconds: str) -> float:
-    """Return the value of --time in seconds. Raises BadInput if it is invalid, or does not apply to all plans."""
-    from chaosctl.services.series import require_drawn_steps  # noqa: PLC0415 - other runs need no services.
-
-    time_s = parse_seconds("--time", seconds)
-    for name, plan in zip(names, plans, strict=True):
-        require_drawn_steps(plan, name)
-    return time_s
-
-
-def _run_series(plan: Plan, time_s: float, run_here: Callable[[Plan], RunResult], printer: _RunPrinter) -> SavedRun:
-    """Run and show one experiment with --time. Return the exit code of all its runs, with the one that explains it."""
-    from chaosctl.cli.series import run_series, summary_of  # noqa: PLC0415 - other runs need no services.
-    from chaosctl.services.series import Series  # noqa: PLC0415 - likewise.
-
-    def run_and_print_json(plan: Plan) -> RunResult:
-        result = run_here(plan)
-        if printer.as_json:  # Now, because the folder of a passed run does not stay.
-            printer.show(result.without_rows().folder)
-        return result
-
-    series = Series(plan, time_s)
-    run_series(series, run_and_print_json, say=(lambda _line: None) if printer.quiet else print_notice)
-    folder, sweep = series.finish(), series.sweep
-    has_summary = len(sweep.results) > 1 and not sweep.has_failed
-    if not printer.as_json and (printer.show_all or not has_summary):
-        printer.show(folder)
-    if has_summary:
-        summary = summary_of(series, folder)
-        typer.echo(summary.partition("\n")[0] if printer.quiet else summary, err=printer.as_json)
-    elif not (sweep.has_failed or sweep.is_interrupted):
-        print_notice("--time: the first run has left no time for drawn steps. Allow more.")
-    return SavedRun(folder, sweep.exit_code, sweep.is_interrupted)
-
-
-def _show_with_baseline(folder: Path, saved: "SavedBaseline", results: Path, printer: _RunPrinter) -> ExitCode:
-    """Show a run and its comparison with the baseline, and return the exit code of the comparison.
-
-    The comparison may take minutes, so a run with an unexpected verdict does not wait for it.
-    """
+def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) -> ExitCode:
+    """Save the comparison in a run's folder, and return its exit code. It may take minutes, so a failure skips it."""
     verdict, _metrics = read_results(folder)
-    is_expected = verdict is not None and verdict.as_expected
-    if not is_expected:
-        printer.show(folder)
-        if verdict is None or any(check.result == "fail" for check in verdict.checks.values()):
-            typer.echo(f"{saved.name} was not compared with its baseline, because the run has failed.", err=True)
-            return ExitCode.UNKNOWN
-
+    if verdict is None or (not verdict.as_expected and any(each.result == "fail" for each in verdict.checks.values())):
+        print_notice(f"{saved.name} was not compared with its baseline, because the run has failed.")
+        return ExitCode.UNKNOWN
     comparison = saved.compare(results)
     write_json(folder / BASELINE_FILE, comparison)
-    if is_expected:
-        printer.show(folder)  # As text, this includes the comparison.
-    if printer.as_json or not is_expected:
-        print_comparison(comparison, as_json=printer.as_json, quiet=printer.quiet)
     return comparison.exit_code
+
+
+def _save_baselines(names: Sequence[str], overrides: Sequence[str]) -> None:
+    from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - slow to import.
+
+    save_baselines(names, overrides)
 
 
 def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:
@@ -277,11 +262,10 @@ def _require_slowdown_possible(plans: list[Plan], slowdown: float | None, *, sim
         raise BadInput(f"--slowdown: {names} uses your own program or a real server. chaosctl cannot slow it down.")
 
 
-def _report_to_github(folder: Path, name: str) -> None:
+def _report_to_github(run: StoredRun, name: str) -> None:
     """Show a run in a GitHub workflow: annotations in the experiment's file, and a summary."""
     from chaosctl.reports.ci import github, markdown  # noqa: PLC0415 - slow to import.
 
-    run = read_run(folder)
     file = find_experiment(name)
     annotations = github.run_annotations(run, file_for_github(file), file.read_text(encoding="utf-8"))
     report_to_github(annotations, markdown.render(run))

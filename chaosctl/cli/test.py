@@ -14,6 +14,7 @@ from typing import Annotated, Any
 import typer
 
 from chaosctl.analysis.history.files.origin import Origin
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.report import print_run
 from chaosctl.cli.run import recorded_command
@@ -140,7 +141,7 @@ def try_node(
             plan = replace(_plan(text, None if seed is None else seed + repetition), origin=_origin(options, text))
             result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
             command.add(result.folder)
-            print_run(result.folder, as_json=as_json)
+            print_run(read_run(result.folder), as_json=as_json, show_all=as_json)
             if result.exit_code != ExitCode.PASSED:
                 raise typer.Exit(result.exit_code)
 

@@ -20,9 +20,7 @@ from chaosctl.experiment.values import TomlTable
 from chaosctl.play.engine import Control, Engine, Forecast
 from chaosctl.play.game import Command, Game, Move, Refused
 from chaosctl.play.picture import MAX_FLIGHT_NS
-from chaosctl.reports.harm import loss_sentence
-from chaosctl.reports.highlights import highlights_of
-from chaosctl.reports.story import failed_checks
+from chaosctl.reports.summary import summary_of
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.planning import load_plan
@@ -132,9 +130,9 @@ class Simulated(Engine):
         result = conclude(plan, None, recorder, status)
         experiment = StoredExperiment(highlight=plan.experiment.highlight)
         run = StoredRun(Path(), {}, result.recording, result.verdict, result.metrics, experiment)
-        check = next(iter(failed_checks(run).values()), None)
-        why = loss_sentence(run, check) or check.why if check else result.verdict.why
-        metrics = ", ".join(f"{each.name} {each.value}" for each in highlights_of(run))
+        summary = summary_of(run)
+        why = summary.reasons[0] if summary.reasons else result.verdict.why
+        metrics = "; ".join(f"{row.name}: {row.value}" for row in summary.rows)
         if self._is_wanted(moves):
             self.forecast = Forecast(now_ns, end_ns, result.verdict.verdict, as_sentence(printable(why)), metrics)
 

@@ -23,7 +23,7 @@ from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.promises import promise_advice, promise_without_crashes
-from chaosctl.reports.summary import overall_value
+from chaosctl.reports.tables import overall_value
 from chaosctl.support.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)
@@ -50,8 +50,6 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         yield from _why_final_reads_were_stale(run, verdict)
         if verdict.verdict != "fail" or not has_timed_logs(run):  # Otherwise `logs.py` quotes better lines.
             yield from _stderr_of_suspects(run, verdict)
-    elif "effects" in verdict.checks:
-        yield verdict.checks["effects"].why  # It says how long chaosctl waited for late duplicates.
 
 
 def _unsupported_operations(run: StoredRun) -> Iterator[str]:

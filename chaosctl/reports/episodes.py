@@ -18,26 +18,28 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.event_types.runner import NotRecovered
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import leader_failures
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.evidence import MAX_FINDINGS
 from chaosctl.reports.facts import facts_of, roles_at
 from chaosctl.reports.fault_text import fault_clause
 from chaosctl.reports.formatting import join_nonempty, time_text
-from chaosctl.reports.harm import fault_to_blame
+from chaosctl.reports.harm import blamed_faults, failed_checks
 from chaosctl.reports.steps import (
     StepRow,
     calls_between,
     effect_text,
+    has_recovered,
     ineffective_faults,
     results_text,
     step_headings,
     step_row,
 )
-from chaosctl.reports.story import failed_checks
-from chaosctl.reports.summary import overall_value
+from chaosctl.reports.tables import overall_value
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
@@ -132,11 +134,20 @@ class Episodes(NamedTuple):
         details = [detail for episode in [*self.opened, *self.shown] for detail in episode.details]
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
-    def table(self, recording: Recording) -> list[StepRow]:
-        """Return headings, and a row for each episode."""
-        rows = [each.row._replace(effect=join_nonempty("; ", each.row.effect, each.lost_text)) for each in self.shown]
-        rest = [StepRow(f"... {self.left_out} more", "", "", "")] if self.left_out else []
-        return [step_headings(recording), *rows, *rest]
+    def table(self, recording: Recording, limit: int = MAX_EPISODES + 1) -> list[StepRow]:
+        """Return headings, and a row for each episode, or for the worst ones if there are more than `limit`."""
+        outages, takeovers = outages_of(recording), {each.fault.row.occurrence for each in leader_failures(recording)}
+
+        def badness(each: Episode) -> tuple[bool, bool, int, bool, float]:
+            gaps = [] if each.start_ns in dict(outages.stops_of_majority) else outages.of_faults(each.faults)
+            down_s = max((gap.seconds for gap in gaps), default=0)
+            is_takeover = each.faults[-1].row.occurrence in takeovers
+            return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
+
+        worst = sorted(sorted(self.shown, key=badness, reverse=True)[:limit], key=attrgetter("number"))
+        rows = [each.row._replace(effect=join_nonempty("; ", each.row.effect, each.lost_text)) for each in worst]
+        more = self.left_out + len(self.shown) - len(worst)
+        return [step_headings(recording), *rows, *([StepRow(f"... {more} more", "", "", "")] if more else [])]
 
 
 def episodes_of(run: StoredRun) -> Episodes | None:
@@ -145,20 +156,20 @@ def episodes_of(run: StoredRun) -> Episodes | None:
     phases = Phases.of(recording)
     if not phases.faults or not info.has_real_programs:
         return None
-    blamed = _blamed(run)
+    blamed = {fault.row.occurrence for fault in blamed_faults(run)}
     ineffective = ineffective_faults(recording)
     episodes = []
     groups = _groups(recording)
-    for number, (faults, until_ns, ended_row) in enumerate(groups, 1):
+    for number, (faults, until_ns, step) in enumerate(groups, 1):
         is_blamed = any(fault.row.occurrence in blamed for fault in faults)
         if number <= MAX_EPISODES or is_blamed:
             start_ns = faults[0].start_ns
             gave_up = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
-            row = ended_row or _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
+            row = step_row(recording, step) if step else _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
             if all(fault.row.name in ineffective for fault in faults):
                 row = row._replace(recovery="not tried: no effect")
             calls = calls_between(recording, start_ns, until_ns)
-            is_bad = row.recovery.startswith(("not recovered", "old data"))
+            is_bad = not has_recovered(recording, step) if step else gave_up
             episodes.append(Episode(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
 
     # Place 0 is the time before the first fault, and the last place is the time after the run.
@@ -186,30 +197,18 @@ def episodes_of(run: StoredRun) -> Episodes | None:
     return Episodes(details[0], episodes, len(groups) - len(episodes), details[len(starts_ns)])
 
 
-def _blamed(run: StoredRun) -> set[int]:
-    """Return the occurrences of the faults behind the worst harm."""
-    check = next(iter(failed_checks(run).values()), None)
-    if check is None:
-        return set()
-    if fault := fault_to_blame(run, check):
-        return {fault.row.occurrence}
-    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
-    stuck = [step for step in recorded_steps(run.recording) if check.overdue and not step.end.has_recovered]
-    return {fault.row.occurrence for step in stuck[:1] for fault in step.faults}
-
-
 class _Group(NamedTuple):
-    """The faults of an episode, and until when its operations count. Only a step that has ended has a `row`."""
+    """The faults of an episode, and until when its operations count. It has a `step` only if that has ended."""
 
     faults: Sequence[FaultPeriod]
     until_ns: int
-    row: StepRow | None = None
+    step: RecordedStep | None = None
 
 
 def _groups(recording: Recording) -> list[_Group]:
     """Return the steps, and then each other fault: a timed one, or that of a step which was interrupted."""
     phases = Phases.of(recording)
-    groups = [_Group(step.faults, step.end.time, step_row(recording, step)) for step in recorded_steps(recording)]
+    groups = [_Group(step.faults, step.end.time, step) for step in recorded_steps(recording)]
     starts_ns = [fault.start_ns for fault in phases.faults]
     for fault in phases.faults[sum(len(group.faults) for group in groups) :]:
         following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
@@ -257,5 +256,4 @@ def _evidence(run: StoredRun) -> Iterator[Detail]:
             yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
         time_ns = timed[-1].time_ns if timed else check.overdue.until_ns if check.overdue else None
         if time_ns is not None:
-            first_sentence = check.why.partition(". ")[0].removesuffix(".")  # Blame and advice follow it.
-            yield Detail(time_ns, printable(f"{name}: {first_sentence}"), is_harm=True)
+            yield Detail(time_ns, printable(f"{name}: {check.why}"), is_harm=True)

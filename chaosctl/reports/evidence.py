@@ -27,9 +27,9 @@ from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.commands import run_argument
 from chaosctl.reports.fault_text import list_active_faults
 from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
+from chaosctl.reports.harm import failed_checks
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
-from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -123,12 +123,12 @@ def _expectation_text(name: str, check: CheckResult) -> str:
 
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
-    """Return the command for the transcript of the last finding. Without a time, it writes the HTML report."""
+    """Return the command for the transcript of the last finding, or without a time for that of the whole run."""
     timed = [finding for finding in check.evidence if finding.time_ns is not None]
     before_final_reads = [finding for finding in timed if (finding.time_ns or 0) < run.recording.info.end_ns]
     last = max(before_final_reads or timed, key=lambda finding: finding.time_ns or 0, default=None)
     if last is None or not last.time_ns:
-        return f"chaosctl report --html {run_argument(run)}"
+        return f"chaosctl report --transcript {run_argument(run)}"
 
     # The transcript starts with the operations of that finding. For a stale read, it starts with the missed write.
     missed = check.contradiction.missed if check.contradiction else None

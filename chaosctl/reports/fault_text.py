@@ -30,7 +30,7 @@ def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
 
 def describe_with_times(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
     """Describe a fault as `describe_fault` does, and add when it was active."""
-    return describe_fault(fault.row, all_nodes) + _time_phrase(fault, run_end_ns)
+    return describe_fault(fault.row, all_nodes) + time_phrase(fault, run_end_ns)
 
 
 def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
@@ -87,10 +87,10 @@ def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -
         clause = printable(row.fault.clause_about(label, row, Names(all_nodes)))
     else:
         clause = f"{label}: {fault_clause(row, all_nodes, roles=NO_ROLES)}"
-    return clause + _time_phrase(fault, run_end_ns)
+    return clause + time_phrase(fault, run_end_ns)
 
 
-def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
+def time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     """Return " at 1.000 s" or " from 1.000 s to 2.000 s"."""
     if fault.row.fault.message_limit():
         return ""  # The fault was active while it waited for its messages. That does not say when it hit them.

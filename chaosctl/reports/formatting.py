@@ -8,7 +8,7 @@ A share is a fraction from 0 to 1. A measured share is always rounded down, so t
 """
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue
@@ -38,6 +38,9 @@ PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 
 MIN_WIDTH_S, MIN_WIDTH_SHARE = 0.05, 0.15
 """The bounds of a time are shown if their distance exceeds both this time, and this share of the upper one."""
+
+FEW_SAMPLES = 200
+"""A share of so few samples is shown in whole percent."""
 
 OF_CLIENT_TIME = "of the clients' time"
 """What availability is a share of in a closed loop, where one hanging operation holds back many others."""
@@ -80,14 +83,32 @@ def format_rounded(value: float, unit: str) -> str:
 
 
 def format_measured(
-    measured: MeasuredValue | ThresholdResult | None, unit: str, style: Callable[[float, str], str] = format_rounded
+    measured: MeasuredValue | ThresholdResult | None, unit: str, *, at_least: str = ">=", precision_s: float = 0
 ) -> str:
-    """Format a value with no more precision than the run shows: ">= 2 s", "under 0.16 s". Without one, return ""."""
+    """Format a value with no more digits than the run has measured: "0.14 s", "67 %", ">= 2 s", "under 0.16 s".
+
+    The value of a threshold is never rounded onto or across its limit. Without a value, return "".
+    """
     if measured is None or measured.value is None:
         return ""
     low, high = measured.bounds or (measured.value, 0)
     value = low if measured.is_lower_bound else measured.value
-    return with_bounds(style(value, unit), value, high, is_lower_bound=measured.is_lower_bound)
+    if isinstance(measured, MeasuredValue):
+        precision_s, limits = measured.extra.get("precision_s", 0), []
+    else:
+        limits = [limit for limit in (measured.min, measured.max) if limit not in (None, value)]
+
+    def digits(number: float) -> str:
+        if unit == "share" and measured.samples <= FEW_SAMPLES and not 0 < number < 0.01:
+            return f"{_percent_rounded_down(number, decimals=0):g} %"
+        if (error_s := max(high - low, precision_s)) >= 0.01 and number >= MIN_WIDTH_S:
+            return f"{number:.{1 if error_s >= 0.1 else 2}f} s"
+        return format_rounded(number, unit)
+
+    for limit in limits:
+        if limit is not None and digits(limit) == digits(value):
+            return f"{'more' if value > limit else 'less'} than {format_bound(limit, unit)}"
+    return f"{at_least} {digits(value)}" if measured.is_lower_bound else with_bounds(digits(value), value, high)
 
 
 def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:

@@ -17,20 +17,24 @@ from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.blame import (
     Loss,
     blamed_fault,
+    damage_seen_ns,
     describe_blamed,
     earliest_loss,
     first_exit_ns,
     last_fault_before,
 )
+from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.formatting import format_rounded, join_nonempty
-from chaosctl.reports.summary import overall_value
+from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.tables import overall_value
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 
@@ -48,6 +52,30 @@ MIN_ANSWERS = 10
 
 LAST_SHARE = 0.2
 """The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
+
+
+def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
+    """Return the checks that failed by name, the most important first."""
+    checks = run.verdict.checks if run.verdict is not None else {}
+    failed = {name: check for name, check in checks.items() if check.result == "fail"}
+    return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
+
+
+def blamed_faults(run: StoredRun) -> Sequence[FaultPeriod]:
+    """Return the faults behind a failure, or none if the run does not show which ones they are."""
+    recording, faults = run.recording, Phases.of(run.recording).faults
+    check = next(iter(failed_checks(run).values()), None)
+    if check is None:
+        return ()
+    if fault := fault_to_blame(run, check):
+        return [fault]
+    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
+    if stuck := [step for step in recorded_steps(recording) if check.overdue and not step.end.has_recovered]:
+        return stuck[0].faults
+    seen_ns = damage_seen_ns(check, recording)
+    if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
+        return ()
+    return () if recording.info.has_real_programs and len(faults) > 1 else scene_of_failure(recording, check).faults
 
 
 def first_loss(run: StoredRun) -> Loss | None:

@@ -4,8 +4,9 @@
     2.013 s  n2  WARNING no heartbeat, promoting myself
 
 No rule here knows what a word means. Lines that are equal apart from numbers, IDs and paths have one *template*. A
-template is *routine* if the nodes print it all the time, as they do with an access log. Of the other lines between the
-fault and the violation, those come first that are rare, and that the nodes had not printed before any fault.
+template is *routine* if the nodes print it all the time, as they do with an access log, and a *banner* if a
+starting node prints it as it did at its first start. Of the other lines between the fault and the violation,
+those come first that are rare, and that the nodes had not printed before any fault.
 """
 
 import json
@@ -19,16 +20,18 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.history.effects import final_reading
+from chaosctl.analysis.history.event_types.runner import Ready, Started
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, Verdict
 from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, has_timed_logs, read_node_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.harm import fault_to_blame, first_loss
-from chaosctl.reports.story import failed_checks
+from chaosctl.reports.harm import failed_checks, fault_to_blame, first_loss
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
@@ -101,12 +104,12 @@ class Quotes(NamedTuple):
     is_thinned: bool
     """Whether a full log has dropped lines by then."""
 
-    def heading(self, limit: int = MAX_QUOTES) -> str:
-        part = f", {limit} of {self.total} unusual lines" if limit < self.total else ""
+    def heading(self) -> str:
+        part = f", {len(self.ranked)} of {self.total} unusual lines" if len(self.ranked) < self.total else ""
         return f"Logged {self.period}{part}{' (a full log dropped some)' if self.is_thinned else ''}:"
 
-    def in_order(self, limit: int = MAX_QUOTES) -> list[Quote]:
-        return sorted(self.ranked[:limit], key=lambda quote: (quote.line.time, quote.position))
+    def in_order(self) -> list[Quote]:
+        return sorted(self.ranked, key=lambda quote: (quote.line.time, quote.position))
 
 
 class LogRow(NamedTuple):
@@ -134,7 +137,7 @@ def quotes_of(run: StoredRun) -> Quotes | None:
     """Return the lines to quote for a run of services that has failed, or None if there are none."""
     if quotes_of not in run.recording.cache:
         window = _window_of(run)
-        run.recording.cache[quotes_of] = window and _choose_quotes(_logs_of(run), window)
+        run.recording.cache[quotes_of] = window and _choose_quotes(_logs_of(run), window, _start_spans(run.recording))
     quotes: Quotes | None = run.recording.cache[quotes_of]
     return quotes
 
@@ -302,20 +305,34 @@ def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
 # The quotes.
 
 
-def _choose_quotes(logs: _Logs, window: _Window) -> Quotes | None:
+def _start_spans(recording: Recording) -> dict[str, list[Span]]:
+    """Return for each node the times from each of its starts until it was ready."""
+    spans: defaultdict[str, list[Span]] = defaultdict(list)
+    for event in events_of(recording, Started, Ready):
+        if isinstance(event, Started):
+            spans[event.node].append((event.time, END_OF_TIME))
+        elif spans[event.node]:
+            spans[event.node][-1] = spans[event.node][-1][0], event.time + LOG_DELAY_NS
+    return spans
+
+
+def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) -> Quotes | None:
     groups: defaultdict[tuple[str, _Template], list[LogLine]] = defaultdict(list)
     is_thinned = False
     for line, template in zip(logs.lines, logs.templates, strict=True):
         if window.start_ns <= line.time <= window.end_ns:
             is_thinned |= line.text.startswith(DROPPED_PREFIX)
-            if template not in logs.routine and not line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX)):
+            is_starting = any(since_ns <= line.time <= until_ns for since_ns, until_ns in starts[line.node])
+            is_banner = is_starting and logs.by_template[template][0].time < LOG_DELAY_NS
+            is_ours = line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX))
+            if not (template in logs.routine or is_banner or is_ours):
                 groups[line.node, template].append(line)
     messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)} or groups
 
     by_dullness: defaultdict[int, list[list[LogLine]]] = defaultdict(list)
     nodes_by_template: Counter[_Template] = Counter()
     for (_, template), lines in messages.items():
-        is_known = logs.by_template[template][0].time < logs.first_fault_ns  # Such as what each start prints.
+        is_known = logs.by_template[template][0].time < logs.first_fault_ns  # Such as what each election prints.
         by_dullness[is_known + (len(lines) > MAX_RARE_COUNT) + nodes_by_template[template]].append(lines)
         nodes_by_template[template] += 1
 

@@ -1,9 +1,11 @@
-"""The outages of a run in words, for its timeline and for the note beside its downtime.
+"""The outages of a run in words, for its timeline and for its downtime.
 
-For example: "2 outages, 0.240 s in all; 1.00 s on the minority side".
+For example: "0.12 s for the majority, 1.00 s for the clients of n2".
 """
 
 from collections.abc import Collection, Iterator, Sequence
+from heapq import nlargest
+from operator import attrgetter
 
 from chaosctl.analysis.history.phases import MINORITY
 from chaosctl.analysis.history.recording import Recording
@@ -12,27 +14,44 @@ from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_perio
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.formatting import format_measured, format_rounded, span_text
+from chaosctl.reports.formatting import format_measured, join_nonempty
 from chaosctl.support.units import NS_PER_S
 
 
+def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
+    """Yield the `length` of the longest outage with whom it hit, and then what was worse for some clients."""
+    outages, phases = outages_of(recording), demand_of(recording).phases
+    counted = notable_outages(outages.select(Slice()))
+    longest = max(counted, key=attrgetter("seconds"), default=None)
+    of_few = [(gap, homes) for gap, homes in listed_outages(recording) if homes and gap not in outages.of_system]
+    has_minority = any(gap not in counted for gap in notable_outages(outages.select(Slice(side=MINORITY))))
+
+    fault = last_fault_before(longest.at_least[1], recording) if longest and len(phases.faults) > 1 else None
+    kind = f'for "{longest.f}" operations' if longest and longest.f else ""
+    yield join_nonempty(
+        " ", length, kind or "for the majority" * has_minority, f"after {fault.row.name}" if fault else ""
+    )
+    longest_s = longest.seconds if longest else 0
+    for gap, homes in nlargest(1, of_few, key=lambda each: each[0].seconds):
+        if has_minority or gap.seconds > longest_s:
+            yield f"{outage_text(recording, [gap])} for the {clients_text(recording, gap.f, homes)}"
+    for period in nlargest(1, degraded_periods(recording), key=lambda each: len(each.unserved)):
+        length_s = (period.end_ns - period.start_ns) / NS_PER_S
+        if length_s * len(period.unserved) / period.due_count > longest_s:  # It has cost more than that outage.
+            yield f"but only {share_text(recording, period)} served for {length_s:.1f} s"
+
+
 def downtime_notes(recording: Recording) -> Iterator[str]:
-    """Yield what the downtime of the whole run consists of, and what it leaves out."""
+    """Yield the outages that the longest one says nothing about."""
     outages = outages_of(recording)
     counted = notable_outages(outages.select(Slice()))
-    if counted and (f := max(counted, key=lambda outage: outage.seconds).f):
-        yield f'for "{f}" operations'
     if len(counted) > 1:
-        yield f"{len(counted)} outages, {format_rounded(sum(outage.seconds for outage in counted), 's')} in all"
-    cut_off = [gap for gap in outages.select(Slice(side=MINORITY)) if gap not in counted]
-    if text := outage_text(recording, cut_off):
-        yield f"{text} on the minority side"
+        yield f"{len(counted)} outages, {sum(outage.seconds for outage in counted):.1f} s in all"
     ours = [gap for gap in outages.of_system if overlapping_spans(outages.stops_of_majority, gap.at_most)]
     if text := outage_text(recording, ours):
         yield f"{text} when chaosctl stopped a majority of the nodes"
-    if worst := max(degraded_periods(recording), key=lambda period: len(period.unserved), default=None):
-        yield f"{share_text(recording, worst)} served for {span_text((worst.end_ns - worst.start_ns) / NS_PER_S)}"
 
 
 def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:

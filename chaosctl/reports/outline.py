@@ -11,16 +11,14 @@ names the few messages and events that make it what it is, in `Pattern.key_steps
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import IntEnum, auto
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.facts import Fact, facts_of
+from chaosctl.reports.facts import Fact
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.diagram import Diagram, Row, Wall
-from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.support.text import printable
 
@@ -53,12 +51,10 @@ class Outline(NamedTuple):
     diagram: Diagram
     lines: list[Line]
 
-    def shortened(self, keep: Need, limit: int) -> Iterator[list[Line]]:
-        """Yield ever fewer lines, at most `limit`, but always all those with the need `keep` or a greater one."""
+    def shortened(self, limit: int) -> list[Line]:
+        """Return the lines that the reader needs most, in their order."""
         by_need = sorted(range(len(self.lines)), key=lambda position: self.lines[position].need)
-        fewest = sum(line.need <= keep for line in self.lines)
-        for count in range(min(limit, len(by_need)), fewest - 1, -1):
-            yield [self.lines[position] for position in sorted(by_need[:count])]
+        return [self.lines[position] for position in sorted(by_need[:limit])]
 
     def as_facts(self) -> list[Fact]:
         """Return the lines for a timeline without lifelines, so each message names its senders and receivers."""
@@ -70,20 +66,18 @@ class Outline(NamedTuple):
         return facts
 
 
-def outline_of(run: StoredRun) -> Outline | None:
+def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str]) -> Outline | None:
     """Return the outline, or None if the run's sequence diagram has no key step."""
-    info = run.recording.info
-    whole = diagram_of(run) if info.key_messages or info.key_events else None
     if whole is None or not whole.key_steps:
         return None
-    lifelines = [lifeline for lifeline in whole.lifelines if lifeline.name in info.nodes]
+    lifelines = [lifeline for lifeline in whole.lifelines if lifeline.name in nodes]
     names = {lifeline.name for lifeline in lifelines}
     wall = whole.wall
     if wall:  # The lifeline of the clients is gone.
         wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
-    facts = [fact for fact in facts_of(run) if fact.event not in told_events]
+    facts = [fact for fact in all_facts if fact.event not in told_events]
     notes = [
         Note(time_ns=fact.time_ns, lifelines=tuple(sorted(names & set(fact.nodes))), text=fact.text, kind=fact.kind)
         for fact in facts

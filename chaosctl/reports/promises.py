@@ -3,8 +3,8 @@
 A service may guarantee less than chaosctl assumes, and a promise such as "eventual" declares that. But wrong advice
 does harm here: a user who follows it hides a bug. So each kind of promise must pass a test against the recording:
 
-- One that changes the checks: this recording, judged with it, shows nothing wrong.
-- One that removes faults: all damage began after such a fault.
+- One that changes the checks: this recording, judged with it, shows nothing wrong, and the promise describes the harm.
+- One that removes faults: all damage began after such a fault, and chaosctl has chosen that fault.
 """
 
 import json
@@ -14,7 +14,8 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.leadership import leader_failures, overlaps_of
+from chaosctl.analysis.history.phases import MINORITY, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import Visibility, first_seen_lost, hashable_set, vanished_writes
@@ -88,10 +89,28 @@ def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -
     failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
     if not failed or failed - (old_checks - new_checks) or any(each.result == "fail" for each in verdict.thresholds):
         return False
-    if promise == "eventual" and _has_lost_writes(visibility_of(recording)):
+    has_other_doubts = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
+    if has_other_doubts or not _describes_all_harm(promise, recording):
         return False
     weaker = replace_recording(recording, info=replace(info, promises=(*info.promises, promise)))
     return all(judge_check(name, weaker).result == "pass" for name in new_checks - old_checks)
+
+
+def _describes_all_harm(promise: str, recording: Recording) -> bool:
+    """Return whether the run shows only what the promise allows. One that removes a check would pass any other test."""
+    if promise != "cache" and _has_lost_writes(visibility_of(recording)):
+        return False
+    if promise == "no-failover":
+        return not any(failure.successor for failure in leader_failures(recording))
+    if promise == "stale-leader":  # A leader that still reaches a majority could know better.
+        side_at = Phases.of(recording).side_at
+        lasting = [
+            each
+            for each in overlaps_of(recording)
+            if each.end_ns - each.start_ns >= recording.info.recovery_timeout_ns / 2
+        ]
+        return all(side_at(each.nodes[0], (each.start_ns + each.end_ns) // 2) == MINORITY for each in lasting)
+    return True
 
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:

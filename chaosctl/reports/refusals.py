@@ -17,22 +17,18 @@ from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.1
-"""From this share of the operations on, refusals or a status belong on the first screen. An election causes fewer."""
+"""From this share of the operations on, a status belongs on the first screen. An election causes fewer."""
 
 MIN_NOTABLE_COUNT = 5
 
 
-def refusals_note(recording: Recording, *, only_notable: bool = False) -> str:
-    """Return how many operations each node refused, or "" if none did.
-
-    With `only_notable`, some node must have refused many that another one served. Availability shows the rest.
-    """
+def refusals_note(recording: Recording) -> str:
+    """Return how many operations each node refused, or "" if none did."""
     calls = _sent_calls(recording)
     offered = Counter(node for call in calls for node in call.nodes)
     refused = Counter(node for call in calls for node in call.last.refused_by)
     refused.update(call.node for call in calls if call.error == CANNOT_SERVE)
-    hidden = Counter(node for call in calls if call.is_in_time for node in call.last.refused_by)
-    if not refused or (only_notable and not any(_is_notable(hidden[node], offered[node]) for node in hidden)):
+    if not refused:
         return ""
     (first, first_count), *others = refused.most_common()
     counts = [f"{first} refused {first_count} of {offered[first]} operations"]
@@ -57,7 +53,7 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     unmoved = (call for call in calls if call.last.status and not call.is_answered and call.error != CANNOT_SERVE)
     failed = Counter((call.last.status, call.invoked.f) for call in unmoved)
     for (status, f), count in failed.most_common():
-        if _is_notable(count, sent[f]):
+        if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
             names = ", ".join(sorted({call.invoked.f for call in calls if call.last.status == status}))
             yield printable(
                 f"{count} of {sent[f]} {f} operations ended in status {status}. If that always means that the node"
@@ -69,7 +65,3 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
 
 def _sent_calls(recording: Recording) -> list[Call]:
     return [call for call in demand_of(recording).calls if call.error != NOT_SENT]
-
-
-def _is_notable(count: int, total: int) -> bool:
-    return count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * total)

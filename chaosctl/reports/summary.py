@@ -1,271 +1,205 @@
-"""The content of a report below its verdict: checks, thresholds, metrics by phase, and problems.
+"""`Summary`: all that a report of a run says, apart from its tables. Each format only lays it out.
 
-    metrics                      before   faults    after       all
-    availability in 0.5 s         100 %     71 %    100 %   87.86 %
-    operations, ok                   88       71      150       309
-    operations, failed                0       29        0        29
+    ✓ PASS  split    raft, 3 nodes, simulation, seed 1                          the verdict
 
-The metrics table has a column per phase: before, during and after the faults, and the whole run. It has a row per
-slice. A slice is the part of a metric for one side of a partition, one region, or one `type`, such as failures. A
-value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
-is 0 in every phase: a note below the table names such metrics.
+      consistency   no write lost, no stale read; 10 checks passed              the answers, and further rows
+      downtime      0.11 s for the majority, 1.00 s for the clients of n2
 
-All text is free of control characters, but not yet escaped for HTML or Markdown.
+      1.000 s  a partition isolates n2 (leader)                                 what happened
+
+      Next: chaosctl report split                                               the next command
+
+A file that demonstrates a bug expects the verdict "fail". So a summary also says whether its verdict was expected.
 """
 
-from typing import NamedTuple, get_args
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
 
-import msgspec
-
-from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.event_types.runner import LimitReached, Problem
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import ThresholdResult
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.metrics import METRICS
-from chaosctl.analysis.metrics.demand import Result
+from chaosctl.analysis.verdict.machine import slowdown_advised
+from chaosctl.experiment.system_text import system_text
+from chaosctl.reports.answers import consistency_row, downtime_row, fault_row
+from chaosctl.reports.commands import rerun_command, run_argument
+from chaosctl.reports.episodes import Episodes, episodes_of
+from chaosctl.reports.facts import Fact, facts_of
 from chaosctl.reports.formatting import (
-    CLOSED_LOOP_NOTE,
-    OF_CLIENT_TIME,
-    SLICE_LABELS,
-    format_bounds,
-    format_measured,
-    format_metric,
+    as_expected_note,
+    first_paragraph,
     join_nonempty,
-    region_label,
-    time_text,
-    with_deadline,
 )
-from chaosctl.reports.refusals import refusals_note
-from chaosctl.support.text import printable
+from chaosctl.reports.limits import blind_spots, not_checked, not_tried, untested_notes
+from chaosctl.reports.logs import Quotes, quotes_of
+from chaosctl.reports.outline import Outline, outline_of
+from chaosctl.reports.reasons import doubts_of, is_fixed, reasons_of, remarks_of
+from chaosctl.reports.rows import Row, metric_rows
+from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.support.text import abbreviate, printable
 
-PHASE_COLUMNS = ("before", "faults", "after", "all")
-
-MAX_METRICS = 10
-"""The number of metrics in a report without `--all`."""
-
-DEFAULT_METRICS = (
-    "downtime",
-    "lost-writes",
-    "stale-reads",
-    "takeover-time",
-    "recovery-time",
-    "decision-latency",
-    "latency-p50",
-    "latency-p95",
-    "throughput",
-)
-"""Shown by default, after the metrics that the experiment names."""
-
-REGIONAL_METRICS = ("availability", "latency-p50", "latency-p95", "latency-p99")
-"""These have a row for each region even without `--all`."""
+NO_CHECK_FAILED = "no check failed"
+"""What a report shows for a demonstration whose bug is gone. Its verdict may be "fail", if a threshold demands harm."""
 
 
-class ResultLine(msgspec.Struct, frozen=True):
-    """The result of one check or threshold. `result` is pass, fail or unknown."""
+@dataclass(frozen=True, kw_only=True)
+class Summary:
+    """One run. All text is printable, but not yet escaped for HTML or Markdown."""
 
-    result: str
+    run: StoredRun
+    verdict: str
+    """One of pass, fail and unknown, "broken" if the run did not finish, or NO_CHECK_FAILED."""
     name: str
-    text: str
+    expectation: str
+    """Such as "as expected" or "expected pass"."""
+    is_expected: bool
+    tested: str
+    """The system, the runtime and the seed."""
+    description: str
+
+    consistency: Row
+    """Was data harmed?"""
+    downtime: Row
+    """For how long was the system down?"""
+    fault: Row | None
+    """Which fault did it? Only a failure has this row."""
+    metrics: list[Row]
+
+    reasons: list[str]
+    """This and the next two are explained in `reasons.py`."""
+    doubts: list[str]
+    remarks: list[str]
+    limits: list[str]
+    """What the run has not tried, not checked or not seen, and why."""
+    brief_limits: list[str]
+    """The same without the reasons. Empty after a failure, which none of it could undo."""
+    reproduce_command: str
+    """Runs the steps up to the one that caused the failure, if `explore` has saved them."""
+
+    @property
+    def rows(self) -> list[Row]:
+        return [self.consistency, self.downtime, *([self.fault] if self.fault else []), *self.metrics]
+
+    @property
+    def answers(self) -> str:
+        """The two answers, for a list with one line for each run."""
+        disturbed = " (disturbed)" if self.run.verdict and self.run.verdict.disturbance else ""
+        return f"{self.consistency.value}; downtime {self.downtime.value}{disturbed}"
+
+    @property
+    def tone(self) -> str:
+        """Return how to colour the verdict: an expected failure is neither good nor bad, an unexpected pass is bad."""
+        if self.is_expected:
+            return "pass" if self.verdict == "pass" else "expected"
+        return "unknown" if self.verdict in ("unknown", NO_CHECK_FAILED) else "fail"
+
+    @property
+    def label(self) -> str:
+        """Return the verdict as headings show it."""
+        return "NO VERDICT" if self.verdict == "broken" else printable(self.verdict.upper())
+
+    def next_command(self, *report_options: str) -> str:
+        """Return the command that shows more. If a busy machine left the verdict unknown, it runs more slowly."""
+        run = self.run
+        is_undecided = run.verdict is not None and run.verdict.verdict == "unknown" and run.verdict.disturbance
+        if is_undecided and run.recording.complete and (factor := slowdown_advised(run.recording)):
+            return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
+        return " ".join(["chaosctl report", *report_options, run_argument(run)])
+
+    # What happened. That may need the logs, so it is read only for the formats that show it.
+
+    @cached_property
+    def facts(self) -> list[Fact]:
+        return facts_of(self.run)
+
+    @cached_property
+    def episodes(self) -> Episodes | None:
+        return episodes_of(self.run)
+
+    @cached_property
+    def diagram(self) -> Diagram | None:
+        return diagram_of(self.run)
+
+    @cached_property
+    def outline(self) -> Outline | None:
+        info = self.run.recording.info
+        return outline_of(self.diagram, self.facts, info.nodes) if info.key_messages or info.key_events else None
+
+    @property
+    def quotes(self) -> Quotes | None:
+        return quotes_of(self.run)
 
 
-class MetricTable(NamedTuple):
-    """Metrics with one column per phase."""
-
-    phases: tuple[str, ...]
-    rows: list[tuple[str, ...]]
-    """The name of a slice, and its value in each phase. A phase without a sample has ""."""
-    notes: list[str]
-    """Sentences to print below the table."""
+def summary_of(run: StoredRun) -> Summary:
+    """Return the summary of a run. It is built once, for all formats."""
+    summary: Summary | None = run.recording.cache.get(Summary)
+    if summary is None or summary.run is not run:  # `check` judges one recording twice.
+        summary = run.recording.cache[Summary] = _summarize(run)
+    return summary
 
 
-# Checks and thresholds.
+def _summarize(run: StoredRun) -> Summary:
+    verdict, recording = run.verdict, run.recording
+    is_counterexample = recording.info.is_counterexample  # It has neither the faults of its file nor true times.
+    word = "broken" if verdict is None else NO_CHECK_FAILED if is_fixed(run) else verdict.verdict
+    left_out = {"Not checked": not_checked(recording), "Not tried": not_tried(recording)}
+    brief_limits = [f"{title}: {abbreviate(list(names))}." for title, names in left_out.items() if names]
+    reproduction = run.folder / REPRODUCTION_FILE
+    return Summary(
+        run=run,
+        verdict=word,
+        name=printable(recording.info.experiment),
+        expectation="interrupted" if recording.is_interrupted else _expectation(verdict),
+        is_expected=verdict is not None and verdict.as_expected,
+        tested=_tested_text(run),
+        description="" if is_counterexample else printable(first_paragraph(run.experiment.description)),
+        consistency=consistency_row(run),
+        downtime=downtime_row(run),
+        fault=fault_row(run) if word == "fail" else None,
+        metrics=[] if is_counterexample else metric_rows(run),
+        reasons=_sentences(reasons_of(run)),
+        doubts=_sentences(doubts_of(run)),
+        remarks=_sentences(remarks_of(run)),
+        limits=untested_notes(recording),
+        brief_limits=[] if word == "fail" else _sentences([*blind_spots(recording), *brief_limits]),
+        reproduce_command=rerun_command(reproduction) if reproduction.is_file() else "",
+    )
 
 
-def check_lines(run: StoredRun) -> list[ResultLine]:
-    """Return the result of each check, the worst first."""
-    results = run.verdict.checks if run.verdict is not None else {}
-    lines = [ResultLine(check.result, printable(name), printable(check.why)) for name, check in results.items()]
-    return sorted(lines, key=lambda line: {"fail": 0, "unknown": 1}.get(line.result, 2))
+def _sentences(texts: Iterable[str]) -> list[str]:
+    return [printable(text) for text in texts if text]
 
 
-def threshold_lines(run: StoredRun) -> list[ResultLine]:
-    """Return each threshold with its measured value, in the order of the experiment file."""
-    results = run.verdict.thresholds if run.verdict is not None else []
-    return [ResultLine(one.result, threshold_name(one), _threshold_text(run, one)) for one in results]
+def _expectation(verdict: VerdictDocument | None) -> str:
+    """Return how the verdict compares with what the experiment expects."""
+    if verdict is None:
+        return "not finished"
+    if verdict.as_expected:
+        return as_expected_note(verdict.verdict)
+    # The verdict can be the expected one and still be wrong: the run failed, but not in the checks that must fail.
+    return "not as expected" if verdict.verdict == verdict.expected else f"expected {printable(verdict.expected)}"
 
 
-def threshold_name(threshold: ThresholdResult) -> str:
-    """Return "availability", or with a scope "availability (faults, minority, write)"."""
-    metric = join_nonempty(" ", threshold.metric, threshold.type)
-    phase = "" if threshold.phase == "all" else threshold.phase
-    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.fault, threshold.f)
-    return printable(f"{metric} ({scope})" if scope else metric)
+def _tested_text(run: StoredRun) -> str:
+    """Return "split-brain (rule none), 5 nodes, simulation, seed 1". A known server also gets its version."""
+    info, versions = run.recording.info, run.metadata.get("versions")
+    subject = f"{info.subject} {versions.get('system', '') if isinstance(versions, dict) else ''}".rstrip()
+    system = system_text(subject, run.experiment.system.broken, info.shown_options, len(info.nodes))
+    if info.is_counterexample:  # Its seed would not repeat it.
+        return printable(f"{system}, counterexample of chaosctl verify")
+    return printable(join_nonempty(", ", system, _runtime_text(run), f"seed {run.metadata.get('seed', '?')}"))
 
 
-def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
-    """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
-    unit = unit_of(run, threshold.metric)
-    required = f"threshold: {format_bounds(threshold.min, threshold.max, unit)}"
-    if threshold.value is None:
-        return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
-    value = join_nonempty(" ", format_measured(threshold, unit, format_metric), time_share_words(run, threshold.metric))
-    basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
-    explanation = " ".join(evidence.text for evidence in threshold.evidence)
-    return printable(join_nonempty(". ", f"{value}, {required} ({basis})", explanation))
-
-
-# The metrics table.
-
-
-def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
-    """Return the phases and rows of the metrics table: the main metrics, or with `show_all` all, also by side.
-
-    Values per node and per operation are only in `--json`. A run without faults has a single phase.
-    """
-    has_faults = any(row.phase == "applied" for row in run.recording.faults)
-    phases = PHASE_COLUMNS if has_faults else ("all",)
-    metrics = run.metrics or RunMetrics()
-    rows: list[tuple[str, ...]] = []
-    zeros: list[str] = []
-    for name in _metrics_in_registry_order(metrics) if show_all else _main_metrics(run):
-        metric = metrics[name]
-        for part, by_phase in _slices_of(metric):
-            is_main_slice = not (part.side or part.fault) and (not part.region or name in REGIONAL_METRICS)
-            if not (is_main_slice or show_all):
-                continue
-            label = _row_name(run, name, part)
-            cells = [format_measured(by_phase.get(phase), metric.unit, format_metric) for phase in phases]
-            if set(cells) - {"", format_metric(0, metric.unit)} or (part.region and name == "availability"):
-                rows.append((label, *cells))
-            elif any(cells) and name != "operations":
-                zeros.append(label)
-
-    notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
-    if "availability" in metrics and (refusals := refusals_note(run.recording)):
-        notes.append(refusals)
-    if run.recording.info.grace and any(label.startswith("operations") for label, *_ in rows):
-        notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
-    if time_share_words(run, "availability") and "availability" in metrics:
-        notes.append(CLOSED_LOOP_NOTE)
-    return MetricTable(phases, rows, notes)
-
-
-def metrics_title(run: StoredRun) -> str:
-    """Return the title of the table. It warns if a busy machine disturbed the timing of the run."""
-    return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
-
-
-def main_metric(run: StoredRun) -> str:
-    """Return the most important metric besides availability that has a value for the whole run, or ""."""
-    names = (name for name in _main_metrics(run) if name not in ("availability", "operations"))  # That has no total.
-    return next((name for name in names if overall_value(run, name)), "")
-
-
-def _main_metrics(run: StoredRun) -> list[str]:
-    """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
-    metrics = run.metrics or RunMetrics()
-    by_importance = ["availability"]
-    if run.verdict is not None:
-        by_importance += [threshold.metric for threshold in run.verdict.thresholds]
-    by_importance += [*run.experiment.highlight, *DEFAULT_METRICS, *_metrics_in_registry_order(metrics)]
-
-    available = [name for name in dict.fromkeys(by_importance) if name in metrics]
-    return available[:MAX_METRICS]
-
-
-class _Slice(NamedTuple):
-    side: str
-    region: str
-    fault: str
-    type: str
-
-
-def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
-    """Return each slice with its values by phase. Sort by side, and then results from ok to indeterminate."""
-    slices: dict[_Slice, dict[str, MeasuredValue]] = {}
-    for value in metric.values:
-        if not value.f and not value.node:
-            slices.setdefault(_Slice(value.side, value.region, value.fault, value.type), {})[value.phase] = value
-    ranks = {result: rank for rank, result in enumerate(get_args(Result))}
-    ordered = sorted(slices, key=lambda part: (part.side, part.region, ranks.get(part.type, len(ranks))))
-    return [(part, slices[part]) for part in ordered]
-
-
-def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
-    built_in = [name for name in METRICS if name in measured]
-    user_defined = sorted(name for name in measured if name not in METRICS)
-    return built_in + user_defined
-
-
-def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
-    """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
-    label = with_deadline(metric, {run.recording.info.timeout})
-    words = (part.type, part.side, region_label(part.region), part.fault and f"fault {part.fault}")
-    return printable(", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)]))
-
-
-# Problems.
-
-
-def problem_lines(run: StoredRun) -> list[str]:
-    """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
-    lines = [printable(note) for note in run.recording.notes]
-    for fault in run.recording.faults:
-        if fault.phase == "never":
-            lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
-            # A stepwise run has its own list of faults that were not tried.
-            lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
-    by_node = run.metadata.get("problems") or {}
-    if isinstance(by_node, dict):
-        lines += [printable(f"{node}: {_problem_counts(counts)}") for node, counts in by_node.items()]
-    return lines + [printable(text) for text in _first_of_each_problem(run)]
-
-
-def _problem_counts(counts: object) -> str:
-    """Format a node's problems from run.json, which is untrusted and may have any shape."""
-    if not isinstance(counts, dict):
-        return str(counts)
-    return ", ".join(f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in counts.items())
-
-
-def _first_of_each_problem(run: StoredRun) -> list[str]:
-    """Return, for each node and problem, when it was first seen, with the reason and the line."""
-    first_occurrences: dict[tuple[str, str], str] = {}
-    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already states that one.
-    for problem in events_of(run.recording, *kinds):
-        if details := [detail for detail in (problem.why, problem.line) if detail]:
-            text = ": ".join([problem.name, *details])
-            line = f"{problem.node} at {time_text(problem.time)}: {text}"
-            first_occurrences.setdefault((problem.node, problem.name), line)
-    return list(first_occurrences.values())
-
-
-# Looking up metrics. A run that did not finish has none, and a report must still be possible.
-
-
-def overall_value(
-    run: StoredRun, metric: str, phase: str = "all", side: str = "", region: str = ""
-) -> MeasuredValue | None:
-    """Return a metric's value over all nodes and operations, or None if it has no sample.
-
-    By default it covers the whole run and all clients. `side` and `region` select some of the clients.
-    """
-    if not run.metrics:
-        return None
-    outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
-    measured = run.metrics.find(metric, phase=phase, side=side, region=region, type=outcome)
-    return None if measured is None or measured.value is None else measured
-
-
-def unit_of(run: StoredRun, metric: str) -> str:
-    """Return the unit of a metric, or "" if the run did not measure it."""
-    measured = run.metrics.get(metric) if run.metrics else None
-    return measured.unit if measured is not None else ""
-
-
-def time_share_words(run: StoredRun, metric: str) -> str:
-    """Return the words to put after a share that a reader would otherwise take for one of operations, or ""."""
-    return OF_CLIENT_TIME if metric == "availability" and run.recording.info.is_closed_loop else ""
+def _runtime_text(run: StoredRun) -> str:
+    """Return "simulation", or "real processes over packets, 4 times slower than real time"."""
+    text = str(run.metadata.get("runtime", ""))
+    if text == "processes":
+        text = "real processes"
+    mechanism = run.metadata.get("mechanism")
+    if mechanism in ("streams", "packets"):  # How chaosctl intercepted the traffic of a real server.
+        text += f" over {mechanism}"
+    slowdown = float(run.metadata.get("slowdown") or 1)
+    if slowdown > 1:
+        text += f", {slowdown:g} times slower than real time"
+    return text

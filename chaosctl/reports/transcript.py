@@ -14,18 +14,16 @@ Two kinds of delivery are omitted. A reply to a client already shows as the comp
 services of an application, a delivery is shown only if a fault affected it.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from heapq import merge
-from itertools import groupby
 from operator import attrgetter
 from textwrap import wrap
-from typing import Any, NamedTuple
-
-import msgspec
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.order import Row, body_of, rows_in_order
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.variables import change_in, change_words
@@ -33,11 +31,9 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.formatting import join_nonempty
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_S
-
-Row = Operation | EventRow | MessageRow | FaultRow
 
 MAX_VALUE_CHARS = 72
 """Applies to message bodies, event fields and operation values."""
@@ -47,16 +43,12 @@ MAX_VERDICT_COLUMNS = 120
 
 _ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
 
-# Stand in for the actor of rows that no client or node caused. No real name has a space.
-_FAULT_ACTOR = "a fault"
-_EXIT_ACTOR = "an end"
-
 
 def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None = None) -> Iterator[str]:
     """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
     recording = run.recording
-    story = story_of(run)
-    yield f"# {story.name}: {story.tested}"
+    summary = summary_of(run)
+    yield f"# {summary.name}: {summary.tested}"
 
     formatter = _Formatter(recording)
     rows: Iterator[Row | LogLine] = merge(rows_in_order(recording), read_node_logs(run), key=attrgetter("time"))
@@ -70,71 +62,6 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     if run.verdict is not None:
         verdict = f"# {run.verdict.verdict}: {printable(run.verdict.why)}"
         yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
-
-
-def rows_in_order(recording: Recording) -> Iterator[Row]:
-    """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
-    logs = recording.faults, recording.operations, recording.events, recording.messages()
-    rows: Iterator[Row] = merge(*logs, key=attrgetter("time"))
-    for _, simultaneous in groupby(rows, key=attrgetter("time")):
-        yield from _in_causal_order(simultaneous)
-
-
-def body_of(row: MessageRow) -> dict[str, Any]:
-    """Return the fields of a message, if it has any. Reading a log does not validate them, so they may be damaged."""
-    try:
-        return msgspec.json.decode(bytes(row.body).decode(errors="replace"), type=dict[str, Any])
-    except (msgspec.DecodeError, RecursionError):
-        return {}
-
-
-def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
-    """Put rows with the same time into a plausible causal order.
-
-    They come from four files, so their real order is lost. In a simulation, a node often receives a message, reports an
-    event and replies, all at the same time. The reader expects the event between the two messages.
-
-    So the messages keep their order, and every other row waits. The rows of an actor are released just before the next
-    message that it sends, unless they are events that came after that. Faults are released just before a dropped
-    message. Rows that still wait come last.
-
-    `simultaneous` must yield the messages after all other rows. `merge` does so, because they are its last input.
-    """
-    waiting: defaultdict[str, list[Row]] = defaultdict(list)
-    for row in simultaneous:
-        if not isinstance(row, MessageRow):
-            waiting[_actor(row)].append(row)
-            continue
-        if row.status == "sent":
-            own = waiting.pop(row.process, [])
-            later = [each for each in own if isinstance(each, EventRow) and 0 < row.id <= each.after_message]
-            yield from own[: len(own) - len(later)]
-            if later:
-                waiting[row.process] += later
-        elif row.status == "dropped":
-            yield from waiting.pop(_FAULT_ACTOR, ())
-        yield row
-    yield from sorted((row for rows in waiting.values() for row in rows), key=_leftover_rank)
-
-
-def _actor(row: Operation | EventRow | FaultRow) -> str:
-    """Return the client or node behind a row.
-
-    Faults and exits get pseudo-actors, which send no messages. If an exit belonged to its node, it would be released
-    before the last message of that node, and a dead node would seem to send.
-    """
-    if isinstance(row, Operation):
-        return row.client
-    if isinstance(row, FaultRow):
-        return _FAULT_ACTOR
-    return _EXIT_ACTOR if row.role == RUNNER and row.event in ("killed", "exited") else row.node
-
-
-def _leftover_rank(row: Row) -> int:
-    """Order the remaining rows of an instant: actions of nodes, the faults they triggered, then runner events."""
-    if isinstance(row, FaultRow):
-        return 1
-    return 2 if isinstance(row, EventRow) and row.role == RUNNER else 0
 
 
 class _Entry(NamedTuple):

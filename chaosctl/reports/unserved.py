@@ -1,6 +1,6 @@
-"""Tells why operations were not served: the main reason on the first screen, and all of them in the report.
+"""Tells why operations were not served. The first screen names only a default timeout that is to blame.
 
-    Unserved: 142 of 160 gave up after `request_timeout`, 400 ms, a default.
+    142  47.3 %  gave up after `request_timeout`, 400 ms, a default.
 
 Availability has two values that a reader looks at, and they count different operations. That of the whole run leaves
 out the grace period, and only that during faults counts an answer that had to wait for the end of its fault.
@@ -12,30 +12,18 @@ from typing import NamedTuple
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName
 from chaosctl.analysis.metrics.unserved import UnservedReason, unserved_reasons
-from chaosctl.reports.formatting import format_rounded
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.005
-"""If availability lacks less than this and meets its thresholds, the first screen has no room for the reason."""
-
 MIN_NOTABLE_COUNT = 5
-"""Fewer operations do not displace anything from the first screen, whose diagram or timeline shows them already."""
+"""A timeout that has cost less availability, or fewer operations, has not decided the result."""
 
-MAX_QUOTE_CHARS = 70
-"""Keeps the main reason within two rows of the first screen."""
 
+MAX_QUOTE_CHARS = 400
 
 MULTIPLES = {1: "", 2: "twice ", 3: "3 times "}
 
 HEADINGS = ("Operations", "Share", "Reason")
-
-
-class MainReason(NamedTuple):
-    """The reason that cost the most availability, as a sentence."""
-
-    text: str
-    is_minor: bool
-    """Whether it should get only the room that is left over."""
 
 
 class UnservedTable(NamedTuple):
@@ -53,28 +41,13 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
     return {phase: reasons for phase in (ALL, FAULTS) if (reasons := unserved_reasons(run.recording, phase))}
 
 
-def main_reason(run: StoredRun) -> MainReason | None:
-    """Return what the first screen says, or None if availability is not visibly short."""
-    by_phase = reasons_by_phase(run)
-    thresholds = run.verdict.thresholds if run.verdict else []
-    missed = [each for each in thresholds if each.metric == "availability" and each.result == "fail"]
-    short = [phase for phase, reasons in by_phase.items() if missed or _share(reasons) >= NOTABLE_SHARE]
-    if not short:
-        return None
-
-    # The whole run includes what failed during faults, except for the answers that waited for their end.
-    is_about_faults = FAULTS in short and (
-        by_phase[FAULTS][0].kind == "after-fault" or any(threshold.phase == FAULTS for threshold in missed)
-    )
-    phase = FAULTS if is_about_faults else short[0]
-    reasons = by_phase[phase]
-    main = reasons[0]
-    count = f"{main.operations} of {_count(reasons)}"
-    is_closed_loop = run.recording.info.is_closed_loop
-    if is_closed_loop and len(reasons) > 1:  # A few hangs may outweigh thousands of refusals.
-        count += f", with {format_rounded(main.share / _share(reasons), 'share')} of the lost time,"
-    is_minor = _count(reasons) < MIN_NOTABLE_COUNT and not (missed or is_closed_loop)
-    return MainReason(f"{_title(phase)}: {count} {_predicate(main, MAX_QUOTE_CHARS)}.", is_minor)
+def costly_default(run: StoredRun) -> str:
+    """Return a clause about the timeout that has cost the most availability, if nobody has set it. Otherwise ""."""
+    for main, *_ in reasons_by_phase(run).values():
+        is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.is_closed_loop
+        if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
+            return f"{main.operations} hit the default {printable(main.option)}, {_duration(main.option_seconds or main.seconds or 0)}"
+    return ""
 
 
 def unserved_tables(run: StoredRun) -> list[UnservedTable]:
@@ -106,24 +79,24 @@ def _in_full(reason: UnservedReason) -> str:
     return _predicate(reason) + (f": {_quote(reason)}" if reason.kind == "timer" and reason.option else "")
 
 
-def _predicate(reason: UnservedReason, limit: int = 400) -> str:
+def _predicate(reason: UnservedReason) -> str:
     """Return what happened to the operations, in words that follow their number."""
     were = "was" if reason.operations == 1 else "were"
-    quote = _quote(reason, limit)
+    quote = _quote(reason)
     return {
         "timer": f"gave up after {_time(reason)}" if reason.option else f"gave up after a node's timeout: {quote}",
         "client-timeout": f"got no answer within {_time(reason)}",
         "no-connection": "got no connection to a node",
         "connection-broken": "lost the connection before the answer",
-        "not-sent": f"{were} not sent: {printable(reason.text, limit)}",
+        "not-sent": f"{were} not sent: {printable(reason.text, MAX_QUOTE_CHARS)}",
         "refused": f"{were} refused with {'errors ' * reason.has_other_texts}{quote}",
         "error": f"ended in {'errors' if reason.has_other_texts else 'the error'} {quote}",
         "after-fault": "got an answer only after the fault had ended",
     }[reason.kind]
 
 
-def _quote(reason: UnservedReason, limit: int = 400) -> str:
-    return f'{"such as " * reason.has_other_texts}"{printable(reason.text, limit)}"'
+def _quote(reason: UnservedReason) -> str:
+    return f'{"such as " * reason.has_other_texts}"{printable(reason.text, MAX_QUOTE_CHARS)}"'
 
 
 def _time(reason: UnservedReason) -> str:

@@ -5,7 +5,9 @@ out by mistake would let a CI job pass. So a doubtful file counts as an experime
 reports, and the user is told of whatever else contains TOML.
 """
 
+import os
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from difflib import get_close_matches
 from pathlib import Path
 
@@ -43,6 +45,30 @@ def expand_folders(names: Sequence[str], notify: Callable[[str], object]) -> lis
         return files
 
     return [file for files in resolve_all(expand, names) for file in files]
+
+
+def select(files: Sequence[str], expression: str) -> list[str]:
+    """Return the files that match an expression such as "raft and not slow", as with pytest's -k. Raises BadInput.
+
+    A word matches a part of an experiment's name, or of its path below the folder that all files share.
+    """
+    if not expression:
+        return list(files)
+    alternatives = [[term.split() for term in each.split(" and ")] for each in expression.lower().split(" or ")]
+    is_valid = all(term and term[:-1] in ([], ["not"]) for terms in alternatives for term in terms)
+    if "(" in expression or not is_valid:
+        raise BadInput(f'-k: cannot read "{expression}". Join words with "and", "or" and "not", without parentheses.')
+    shared = os.path.commonpath([Path(file).absolute().parent for file in files])
+
+    def matches(file: str) -> bool:
+        text = os.path.relpath(file, shared).removesuffix(".toml")
+        with suppress(OSError, ValueError, RecursionError):  # Loading reports that.
+            text += f" {tomli.loads(Path(file).read_text(encoding='utf-8')).get('name', '')}"
+        return any(all((word in text.lower()) != bool(negation) for *negation, word in each) for each in alternatives)
+
+    if selected := list(filter(matches, files)):
+        return selected
+    raise BadInput(f'-k: no experiment matches "{expression}". A job that has tested nothing must not pass.')
 
 
 def may_be_experiment(file: Path) -> bool:

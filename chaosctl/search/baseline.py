@@ -1,6 +1,6 @@
 """A baseline keeps the simulated results of an experiment's first seeds, so that later code can be compared with them.
 
-`report --save-baseline` writes it to NAME.baseline.json, beside NAME.toml:
+`run --simulate --save-baseline` writes it to NAME.baseline.json, beside NAME.toml:
 
     {
       "format": 2,
@@ -191,7 +191,9 @@ def _decode(path: Path) -> Baseline:
             raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
         return msgspec.convert(content, Baseline)
     except FileNotFoundError:
-        raise BadInput(f"{path}: no baseline. To save one, run `chaosctl report --save-baseline EXPERIMENT`.") from None
+        raise BadInput(
+            f"{path}: no baseline. To save one, run `chaosctl run --simulate --save-baseline EXPERIMENT`."
+        ) from None
     except OSError as error:
         raise cannot_read(path, error) from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

@@ -326,7 +326,7 @@ def test_experiments_in_one_command_keep_their_modules_apart(repository):
 def test_a_baseline_guards_the_code_in_another_checkout(repository):
     (repository / "ids.py").write_text(FIXED_IDS)
     (repository / "ids.toml").write_text('highlight = ["busiest_node.py"]\n' + FILES["ids.toml"])
-    run_chaosctl("report --save-baseline repository/ids.toml")
+    run_chaosctl("run --simulate --save-baseline repository/ids.toml")
     slower = FIXED_IDS.replace(SYNC_LINE, 3 * f"{SYNC_LINE}        await self.sleep(0.02)\n")
     for name, code, exit_code in (("same", f"{FIXED_IDS}# A comment.", 0), ("slower", slower, 1)):
         (shutil.copytree(repository, Path(name)) / "ids.py").write_text(code)

@@ -19,7 +19,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.terminal import full, screen
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import EXPERIMENTS, HERE, plan_of, quick_first, text_of
@@ -335,7 +335,7 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
     assert "1000 50 % of operations are served until 2.000 s" in lines_of(run)
-    assert story_of(run).metrics[1].note.startswith("of the clients' time")
+    assert summary_of(run).metrics[1].note.startswith("of the clients' time")
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):

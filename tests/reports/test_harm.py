@@ -14,7 +14,7 @@ from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.reports.html import page
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.terminal import screen
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
@@ -53,7 +53,7 @@ def history(builder, text):
 
 
 def reasons(run):
-    return " ".join(story_of(run).reasons)
+    return " ".join(summary_of(run).reasons)
 
 
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
@@ -70,7 +70,7 @@ def with_faults(builder, **crash_keys):
 
 def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
-    story = story_of(run)
+    story = summary_of(run)
     assert story.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
     assert story.reasons[1].endswith("The damage appeared after split.")
     assert story.metrics[0].name == "lost-writes"
@@ -87,7 +87,7 @@ def test_a_message_that_came_twice_is_the_first_metric(judged):
     builder = service("queue").call(100, 5, f="enqueue", value=1)
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:
         builder.call(at_ms, 5, f="dequeue", value=value)
-    story = story_of(judged(builder))
+    story = summary_of(judged(builder))
     assert story.metrics[0][:2] == ("doubled", "1")
     assert 'promise = "at-least-once"' in story.reasons[-1]
 
@@ -184,5 +184,5 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
         builder.event(10_300, node, "exited", "runner", status=2, expected=False, was_starting=True, incarnation=10)
     run = judged(builder, "progress")
     assert "n2 exited too. The last fault was crash-10." in reasons(run)
-    assert story_of(run).blamed_step == "crash-10"
+    assert summary_of(run).blamed_step == "crash-10"
     assert "8 earlier faults" in page.render(run)

@@ -11,9 +11,9 @@ from rich.console import Console
 
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.html import page
-from chaosctl.reports.story import story_of
-from chaosctl.reports.summary import metric_table
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.tables import metric_table
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
 from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
@@ -49,7 +49,7 @@ def run_with_isolated_node():
 def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
-    notes = {metric.name: metric.note for metric in story_of(store(builder, PASS)).metrics}
+    notes = {metric.name: metric.note for metric in summary_of(store(builder, PASS)).metrics}
     assert notes["availability"] == (
         "before 100 %, during faults 66.6 %, after 100 %; in partitions: majority side 100 %, minority side 0 %"
     )
@@ -61,7 +61,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
-    story = story_of(store(builder, PASS | {"thresholds": [threshold]}))
+    story = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
     metrics = story.metrics
     assert [(metric.name, metric.value) for metric in metrics] == [
         ("downtime", "1.00 s"),
@@ -73,7 +73,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
 
 
 def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
-    downtime = story_of(store(run_with_isolated_node(), PASS)).metrics[0]
+    downtime = summary_of(store(run_with_isolated_node(), PASS)).metrics[0]
     assert downtime.value.startswith("under 0.0")
     assert downtime.note == "1.00 s on the minority side"
 
@@ -110,7 +110,7 @@ def test_each_side_has_a_timeline_row(store):
 
 
 def test_unsent_operations_are_shown(store):
-    story = story_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
+    story = summary_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
     assert story.unserved.text.startswith("Unserved: 1 of 1 was not sent")
 
 
@@ -120,7 +120,7 @@ def test_availability_mentions_startup(store, failed_until_ms):
     builder.event(200, "n2", "became_leader", term=1)
     builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
 
-    availability = story_of(store(builder, PASS)).metrics[1]
+    availability = summary_of(store(builder, PASS)).metrics[1]
     mentions_startup = "before 100 % (ready at 0.202 s)" in availability.note
     assert mentions_startup == (failed_until_ms > 0)
 
@@ -129,7 +129,7 @@ def test_expected_failure_comes_first_and_is_not_red(store):
     checks = {name: {"result": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
     run.experiment.expect.violates = ["election-safety"]
-    assert story_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
+    assert summary_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
 
     console = Console(file=io.StringIO(), force_terminal=True, color_system="standard", width=200)
     full.render_headline(run, console)
@@ -141,7 +141,7 @@ def test_expected_failure_comes_first_and_is_not_red(store):
 def test_a_missed_threshold_is_named_with_its_scope(store):
     threshold = {"metric": "availability", "side": "minority", "min": 0.9, "value": 0, "samples": 9, "result": "fail"}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "thresholds": [threshold]})
-    assert story_of(run).reasons == ("availability (minority) was 0 %, but the threshold is at least 90 %.",)
+    assert summary_of(run).reasons == ("availability (minority) was 0 %, but the threshold is at least 90 %.",)
 
 
 def test_tested_line_names_variant_and_options(store):
@@ -150,7 +150,7 @@ def test_tested_line_names_variant_and_options(store):
     )
     run = store(builder.call(at_ms=0, took_ms=5), PASS)
     run.experiment.system.broken = "counts-visible"
-    assert story_of(run).tested == (
+    assert summary_of(run).tested == (
         "split-brain (broken variant counts-visible, rule none), 3 nodes, simulation, seed 7"
     )
 
@@ -158,14 +158,16 @@ def test_tested_line_names_variant_and_options(store):
 def test_slowdown_is_shown(store):
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS)
     run.metadata.update(runtime="processes", slowdown=15.0)
-    assert "real processes, 15 times slower than real time, seed 7" in story_of(run).tested
+    assert "real processes, 15 times slower than real time, seed 7" in summary_of(run).tested
 
 
 def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     busy = {"process": "n2", "delay_ns": 90 * MS, "timeout_ns": 20 * MS, "slowdown_needed": 7}
     builder = RunBuilder().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
     run = store(builder, UNKNOWN | {"disturbance": "The machine was busy."})
-    assert story_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
+    assert (
+        summary_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
+    )
 
 
 @pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons in verdict.json.")])
@@ -173,7 +175,7 @@ def test_unknown_reasons_are_truncated(store, count, last):
     verdict = UNKNOWN | {"reasons": list("abcde"[:count])}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), verdict)
 
-    reasons = story_of(run).reasons
+    reasons = summary_of(run).reasons
     assert reasons[:3] == ("a", "b", "c")
     assert reasons[-1].startswith(last)
 
@@ -202,7 +204,7 @@ def test_likely_causes_are_named(store):
     log = run.folder / "nodes" / "n1" / "stderr.log"
     log.parent.mkdir(parents=True)
     log.write_text("starting\nTypeError: no such key\n    at serve (node.js:3)\n\nNode.js v18\n")
-    assert story_of(run).reasons == (
+    assert summary_of(run).reasons == (
         why,
         "Not tested, because the program does not support it: cas.",
         "n1 wrote to stderr: TypeError: no such key",
@@ -220,12 +222,12 @@ def test_stale_final_read_is_explained(store, service, cause):
     builder.message(5005, "n1", service, type="read")
     failed = {"counter-sums": {"result": "fail", "why": "n1 returned 0."}}
     run = store(builder, PASS | {"verdict": "fail", "why": "n1 returned 0.", "checks": failed})
-    assert story_of(run).reasons[1].startswith(cause)
+    assert summary_of(run).reasons[1].startswith(cause)
 
 
 def test_broadcast_shows_stable_latency(store):
     checks = {"set-full": {"result": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
     run = store(RunBuilder(pattern="").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
-    highlights = {metric.name: metric for metric in story_of(run).metrics}
+    highlights = {metric.name: metric for metric in summary_of(run).metrics}
     assert highlights["stable-latency"].value == "325 ms"
     assert highlights["stable-latency"].note.endswith("at most 612 ms")

@@ -284,7 +284,7 @@ def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypa
     assert first.endswith("FAIL  ask is worse than its baseline")
     assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
     assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
-    assert f"commit a new baseline: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+    assert f"commit a new baseline: chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
 
     summary = (tmp_path / "summary.md").read_text()
     assert summary.startswith("## ✗ FAIL: ask is worse than its baseline")
@@ -346,7 +346,7 @@ def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
         result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", edit)
         assert result.exit_code == 4, edit
         assert f"Changed: {edit.partition('=')[0]}" in result.stdout
-        assert f"chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+        assert f"chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
 
     assert "UNKNOWN: ask cannot be compared" in CliRunner().invoke(app, ["report", "--markdown"]).stdout
     CliRunner().invoke(app, ["report", "--junit", "--html"])

@@ -1,8 +1,8 @@
-"""The document of `chaosctl report --json`, and its JSON Schema. Both come from the `Report` struct.
+"""The two documents of a run, with their JSON Schemas: `RunSummary` for `--json`, and `Report` for `--json --all`.
 
-    {"schema":1,"folder":"results/...","experiment":"raft-election-leader-crash","seed":1,"runtime":"simulation",...}
+    {"schema":1,"experiment":"split","verdict":"pass",...,"metrics":{"downtime":0.113,...},...}
 
-Other programs read this document, so the field names are a public interface. The docstrings of the structs become
+Other programs read them, so the field names are a public interface. The docstrings of the structs become
 descriptions in the schema.
 """
 
@@ -10,20 +10,69 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.files.measurements import MeasuredMetric
+from chaosctl.analysis.history.files.findings import Verdict, VerdictDocument
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.analysis.history.files.origin import Origin, read_origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import PhaseName, Phases
+from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.unserved import UnservedReason
 from chaosctl.faults.row import FaultRow, encode_fault
+from chaosctl.reports.harm import failed_checks
+from chaosctl.reports.summary import summary_of
+from chaosctl.reports.tables import threshold_name
 from chaosctl.reports.unserved import reasons_by_phase
+from chaosctl.support.text import printable
 
 AVAILABILITY_WINDOWS = 100
 """The number of time windows in `Report.availability`."""
+
+
+MAX_TEXT_CHARS = 300
+MAX_THRESHOLDS = 8
+"""These two keep a `RunSummary` under 5 kB."""
+
+
+class MissedThreshold(msgspec.Struct, forbid_unknown_fields=True):
+    """A threshold whose `result` is "fail" or "unknown". Its `name` is its metric, and its scope if it has one."""
+
+    name: str
+    result: Verdict
+    value: float | None
+    min: float | None
+    max: float | None
+
+
+class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """The first screen of one run."""
+
+    schema: Literal[1]
+    """Increases when a key is removed or changes its meaning."""
+    experiment: str
+    folder: str
+    seed: int | None
+    verdict: Literal["pass", "fail", "unknown", "broken"]
+    """It is "broken" if the run did not finish."""
+    as_expected: bool
+    """Whether the verdict is the one that the file expects, and the comparison with a baseline, if any, has passed."""
+    why: str
+    answers: dict[str, str]
+    """The rows "consistency" and "downtime" in words, and after a failure the row "fault"."""
+    failed_checks: list[str]
+    unknown_checks: list[str]
+    missed_thresholds: list[MissedThreshold]
+    """At most the first eight."""
+    baseline: str | None
+    """The verdict of the comparison with the baseline. None without one."""
+    metrics: dict[str, float | None]
+    """The values of the whole run, in the units of docs/reference/metrics.md. "downtime" is always there."""
+    bounds: dict[str, tuple[float, float | None]]
+    """The least and the most that the run shows, for each metric that is not exact. A lower bound has no most."""
+    disturbed: list[str]
+    """The metrics that describe a busy machine too."""
 
 
 class PhaseTimes(msgspec.Struct, forbid_unknown_fields=True):
@@ -69,6 +118,39 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """Why availability is short in the phases "all" and "faults", the most costly reason first."""
 
 
+def summary_json(run: StoredRun) -> dict[str, Any]:
+    """Return the run's `RunSummary` as built-in types."""
+    summary, verdict = summary_of(run), run.verdict or VerdictDocument(verdict=Verdict.UNKNOWN)
+    metrics = run.metrics or RunMetrics()
+    values = {name: value for name in metrics if (value := metrics.find(name)) and value.value is not None}
+    missed = [each for each in verdict.thresholds if each.result != "pass"][:MAX_THRESHOLDS]
+    answers = filter(None, (summary.consistency, summary.downtime, summary.fault))
+    document = RunSummary(
+        schema=1,
+        experiment=summary.name,
+        folder=str(run.folder),
+        seed=run.metadata.get("seed"),
+        verdict=verdict.verdict.value if run.verdict else "broken",
+        as_expected=summary.is_expected and not run.unmet_baseline,
+        why=printable(" ".join(summary.reasons), MAX_TEXT_CHARS),
+        answers={row.name: printable(row.text, MAX_TEXT_CHARS) for row in answers},
+        failed_checks=list(failed_checks(run)),
+        unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],
+        missed_thresholds=[
+            MissedThreshold(threshold_name(one), one.result, one.value, one.min, one.max) for one in missed
+        ],
+        baseline=run.baseline.verdict if run.baseline else None,
+        metrics={"downtime": None, **{name: each.value for name, each in values.items()}},
+        bounds={name: _bounds(each) for name, each in values.items() if each.bounds or each.is_lower_bound},
+        disturbed=[name for name in values if verdict.disturbance and depends_on_time(name)],
+    )
+    return dict(msgspec.to_builtins(document))
+
+
+def _bounds(measured: MeasuredValue) -> tuple[float, float | None]:
+    return min(measured.bounds, default=measured.value or 0), None if measured.is_lower_bound else measured.upper_bound
+
+
 def as_json(run: StoredRun) -> dict[str, Any]:
     """Return the run's `Report` as built-in types."""
     phases = Phases.of(run.recording)
@@ -96,8 +178,8 @@ def as_json(run: StoredRun) -> dict[str, Any]:
     return dict(msgspec.to_builtins(report, enc_hook=encode_fault))
 
 
-def schema() -> dict[str, Any]:
-    """Return the JSON Schema that schemas/report.schema.json publishes."""
+def schema(document: type[Report | RunSummary] = Report) -> dict[str, Any]:
+    """Return the JSON Schema that schemas/ publishes as report.schema.json or summary.schema.json."""
     fault = {"type": "object", "description": "The keys of the fault, as in its table of the experiment file."}
-    generated = msgspec.json.schema(Report, schema_hook=lambda _fault_class: fault)
+    generated = msgspec.json.schema(document, schema_hook=lambda _fault_class: fault)
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **generated}

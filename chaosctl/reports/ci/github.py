@@ -14,9 +14,9 @@ from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.toml.positions import locate
-from chaosctl.reports import summary
+from chaosctl.reports import tables
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.support.text import printable
 
@@ -68,7 +68,7 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
     annotations = []
     if run.recording.is_interrupted and verdict.verdict == "unknown":  # No line of the file is to blame.
         return [f"::warning title=chaosctl::{_escape_data(f'{file}: {printable(verdict.why)}')}"]
-    for number, threshold in enumerate(summary.threshold_lines(run)):
+    for number, threshold in enumerate(tables.threshold_lines(run)):
         if threshold.result != "pass":
             position = positions.get(("expect", "thresholds", number))
             line = expect_line if position is None else position.line
@@ -79,8 +79,8 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
             annotations.append(format_annotation(check.result, file, expect_line, title, message))
 
     if not annotations:  # For example, everything passed although a failure was expected.
-        story = story_of(run)
-        annotations.append(format_annotation("fail", file, expect_line, story.name, story.expectation))
+        summary = summary_of(run)
+        annotations.append(format_annotation("fail", file, expect_line, summary.name, summary.expectation))
     return annotations
 
 

@@ -2,9 +2,7 @@
 
     ## ✓ PASS: raft-election-leader-crash (as expected)
 
-    | Metric | Value | |
-    |---|---:|---|
-    | takeover-time | 0.103 s | threshold: at most 1 s |
+    | ✓ | takeover-time | 0.103 s (threshold: at most 1 s) |
 
 The report is a list of blocks, such as a paragraph or a table, with empty lines between them. The tested nodes write
 part of its text, so everything outside code blocks passes through `escape`.
@@ -16,18 +14,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import summary, unserved
-from chaosctl.reports.episodes import episodes_of
+from chaosctl.reports import tables, unserved
 from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.facts import fact_rows, facts_of
+from chaosctl.reports.facts import fact_rows
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.logs import quotes_of
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.text import diagram_lines
-from chaosctl.reports.story import story_of
-from chaosctl.reports.summary import ResultLine
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.tables import ResultLine
 from chaosctl.reports.terminal.timeline import legend, timeline
 
 CODE_COLUMNS = 100
@@ -86,44 +81,42 @@ def _render_run(run: StoredRun) -> str:
         *_timeline_blocks(run),
         *_metric_blocks(run),
         *_unserved_blocks(run),
-        *_result_table("Thresholds", summary.threshold_lines(run)),
-        *_result_table("Checks", summary.check_lines(run)),
+        *_result_table("Thresholds", tables.threshold_lines(run)),
+        *_result_table("Checks", tables.check_lines(run)),
         *_problem_blocks(run),
     ]
     return "\n\n".join(blocks) + "\n"
 
 
 def _opening_blocks(run: StoredRun) -> Iterator[str]:
-    """Yield the story of a run as blocks: a heading, paragraphs and tables."""
-    story = story_of(run)
-    sign = UNICODE.verdicts.get(story.verdict, "!")
-    yield f"## {sign} {story.label}: {escape(distinct_name(story.name, run.folder))} ({story.expectation})"
-    sentences = [*story.reasons, f"Tested: {story.tested}"]
-    if story.reproduce_command:
-        sentences.append(f"Reproduce: {story.reproduce_command}")
-    yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
+    """Yield the summary of a run as blocks: a heading, paragraphs and tables."""
+    summary = summary_of(run)
+    sign = UNICODE.verdicts.get(summary.verdict, "!")
+    yield f"## {sign} {summary.label}: {escape(distinct_name(summary.name, run.folder))} ({summary.expectation})"
+    yield escape(summary.tested)
+    answers = [(UNICODE.verdicts.get(row.result, ""), row.name, row.text) for row in summary.rows]
+    yield table([("", "", ""), *answers], [LEFT] * 3)
+    yield from map(escape, [*summary.reasons, *summary.doubts])
+    if summary.reproduce_command:
+        yield escape(f"Reproduce: {summary.reproduce_command}")
 
-    if quotes := quotes_of(run):
+    if quotes := summary.quotes:
         yield escape(quotes.heading())
         yield _code_block(f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in quotes.in_order())
-    if story.verdict == "fail" and (diagram := diagram_of(run)):
+    if summary.verdict == "fail" and (diagram := summary.diagram):
         yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
         if diagram.is_whole:
             yield escape(diagram.caption)
-    if story.description:
-        yield escape(story.description)
-    if episodes := episodes_of(run):
+    if summary.description:
+        yield escape(summary.description)
+    if episodes := summary.episodes:
         yield table(episodes.table(run.recording), (LEFT, RIGHT, LEFT, LEFT))
         for episode in episodes.opened:
             rows = [(time_text(detail.time_ns), detail.text) for detail in episode.details]
             yield table([("Time", episode.row.fault), *rows], (RIGHT, LEFT))
-    elif facts := facts_of(run):
+    elif facts := summary.facts:
         yield table([("Time", "Fact"), *fact_rows(run, facts)], (RIGHT, LEFT))
-    yield from map(escape, story.not_tried)
-    if story.metrics:
-        yield table([("Metric", "Value", ""), *(metric[:3] for metric in story.metrics)], (LEFT, RIGHT, LEFT))
-    if story.unserved:
-        yield escape(story.unserved.text)
+    yield from map(escape, [*summary.remarks, *summary.limits])
 
 
 def _result_table(title: str, results: list[ResultLine]) -> list[str]:
@@ -143,8 +136,8 @@ def _code_block(lines: Iterable[str]) -> str:
 
 
 def _metric_blocks(run: StoredRun) -> list[str]:
-    phases, rows, notes = summary.metric_table(run, show_all=False)
-    blocks = [f"### {summary.metrics_title(run).capitalize()}", table([("", *phases), *rows])] if rows else []
+    phases, rows, notes = tables.metric_table(run, show_all=False)
+    blocks = [f"### {tables.metrics_title(run).capitalize()}", table([("", *phases), *rows])] if rows else []
     return [*blocks, *map(escape, notes)]
 
 
@@ -163,6 +156,6 @@ def _evidence_blocks(run: StoredRun) -> list[str]:
 
 
 def _problem_blocks(run: StoredRun) -> Iterator[str]:
-    items = [f"- {escape(problem)}" for problem in summary.problem_lines(run)]
+    items = [f"- {escape(problem)}" for problem in tables.problem_lines(run)]
     if items:
         yield "\n".join(["### Problems", "", *items])

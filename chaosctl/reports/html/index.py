@@ -2,7 +2,7 @@
 
 It has an `Entry` for each experiment and search, the unexpected ones first:
 
-    ✗ FAIL  raft-crash  (expected pass)     availability 87.8 % (plot)     takeover-time >= 2.10 s (plot)
+    ✗ FAIL  raft-crash  (expected pass)     no write lost     downtime >= 2.10 s (plot)     availability 87 % (plot)
 
 Results that share a name get an entry each if their files or options differ (`origin.py`).
 
@@ -55,7 +55,7 @@ from chaosctl.reports.searches import (
     sweep_text,
     verify_text,
 )
-from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import BadInput, ChaosctlError
 from chaosctl.support.text import printable
@@ -108,6 +108,7 @@ def write_index(results: Path) -> Path | None:
         tone=entries[0].tone if unexpected else "pass",
         groups={"Not as expected": unexpected, "As expected": entries[len(unexpected) :]},
         link=lambda path: quote(bytes(path.relative_to(results))),
+        columns=("consistency", *trends.PLOTTED),
         trends=trends,
     )
     write_text(results / HTML_INDEX_FILE, html)
@@ -169,14 +170,16 @@ def _failed_starts(results: Path) -> Iterator[Entry]:
 
 def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
     run = read_run(folder)
-    story = story_of(run)
-    label = f"{UNICODE.verdicts.get(story.verdict, '!')} {story.label}"
-    headline = Headline(story.verdict, label, story.name, f"({story.expectation})")
+    summary = summary_of(run)
+    label = f"{UNICODE.verdicts.get(summary.verdict, '!')} {summary.label}"
+    headline = Headline(summary.verdict, label, summary.name, f"({summary.expectation})")
     sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
     file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
-    tested = f"{story.tested}; {trends.start_text(folder)}"
-    metrics = [] if run.recording.info.is_counterexample else trends.of_runs(run, _of_same_file(earlier, folder))
-    return _with_baseline(Entry(headline, story.tone, " ".join(story.reasons[:1]), tested, file, metrics), run.baseline)
+    tested = f"{summary.tested}; {trends.start_text(folder)}"
+    metrics = trends.of_runs(run, _of_same_file(earlier, folder))
+    return _with_baseline(
+        Entry(headline, summary.tone, " ".join(summary.reasons[:1]), tested, file, metrics), run.baseline
+    )
 
 
 def _of_same_file(runs: Sequence[Path], newest: Path) -> list[Path]:
@@ -191,8 +194,7 @@ def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
         return entry
     tone = baseline.verdict
     label = f"{UNICODE.verdicts[tone]} {tone.upper()}"
-    relation = baseline_text.RELATIONS[tone].removeprefix("is ")
-    headline = Headline(tone, label, entry.headline.subject, f"({relation} its baseline)")
+    headline = Headline(tone, label, entry.headline.subject, f"({baseline_text.RELATIONS[tone]} its baseline)")
     return replace(entry, headline=headline, tone=tone, reason=baseline_text.reason(baseline))
 
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.order import Row, rows_in_order
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo, cached_per_recording
 from chaosctl.analysis.history.records import NOT_SENT, EventRow, MessageRow, Operation
@@ -37,7 +38,6 @@ from chaosctl.reports.sequence.threads import (
     work_id,
 )
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
-from chaosctl.reports.transcript import Row, rows_in_order
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
 MAX_RECORDS = MAX_TOTAL_ROWS

@@ -1,6 +1,6 @@
 """The HTML page of a run folder.
 
-For an ordinary run, templates/run.html.j2 shows the verdict, key metrics, a sequence diagram beside the timeline,
+For an ordinary run, templates/run.html.j2 shows the verdict, the answers, a sequence diagram beside the timeline,
 charts over time, the evidence, and all metrics. A search that has made the run brings its own page.
 
 This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
@@ -19,21 +19,18 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.reports import summary, unserved
-from chaosctl.reports.episodes import episodes_of
+from chaosctl.reports import tables, unserved
 from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.facts import LEFT_OUT, fact_rows, facts_of
+from chaosctl.reports.facts import LEFT_OUT, fact_rows
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.highlights import Highlight, metric_highlight, side_highlights
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_run
-from chaosctl.reports.logs import merged_logs, quotes_of
-from chaosctl.reports.outline import outline_of
+from chaosctl.reports.logs import merged_logs
 from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.steps import step_headings
-from chaosctl.reports.story import Story, failed_checks, story_of
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
@@ -86,14 +83,13 @@ def drawing_of(recording: Recording, check: CheckResult) -> str | None:
 def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
-    story = story_of(run, report_options=["--transcript"])
-    title = f"{story.verdict}: {story.name}"
-    if (baseline := run.unmet_baseline) and (baseline.worse or story.is_expected):
+    summary = summary_of(run)
+    title = f"{summary.verdict}: {summary.name}"
+    if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):
         title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     has_true_times = not run.recording.info.is_counterexample
-    outline = outline_of(run)
-    episodes = episodes_of(run)
-    facts = [] if episodes else outline.as_facts() if outline else facts_of(run)
+    outline, episodes = summary.outline, summary.episodes
+    facts = [] if episodes else outline.as_facts() if outline else summary.facts
     times_ns = episodes.times_ns() if episodes else [fact.time_ns for fact in facts]
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)
@@ -105,15 +101,13 @@ def _run_page(run: StoredRun) -> str:
         title=title,
         baseline_text=baseline_text,
         run=run,
-        story=story,
-        highlights=_highlights(run, story) if has_true_times else [],
-        sides=[] if episodes and failed_checks(run) else side_highlights(run),  # They would outshine the failure.
+        summary=summary,
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
         diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
         episodes=episodes,
         headings=step_headings(run.recording),
         time_text=time_text,
-        summary=summary,
+        tables=tables,
         unserved=unserved,
         symbols=UNICODE,
         scale=scale,
@@ -124,34 +118,9 @@ def _run_page(run: StoredRun) -> str:
         availability=plots.availability_rows(run.recording, scale),
         outages=list(plots.outage_spans(run.recording, scale)),
         evidence=zip(explanations, drawings, strict=True),
-        quotes=quotes_of(run),
         logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),
     )
-
-
-def _highlights(run: StoredRun, story: Story) -> list[Highlight]:
-    """Return the tiles of the first screen. They include each missed threshold, and both values of the index."""
-    shown = list(story.metrics)
-    if run.recording.info.has_clients and not any(metric.name == "availability" for metric in shown):
-        shown.insert(0, Highlight("availability", "not measured"))
-    main = metric_highlight(run, summary.main_metric(run), None)
-    if main and not any((metric.name, metric.scope) == (main.name, main.scope) for metric in shown):
-        shown.append(main)
-    for threshold in run.verdict.thresholds if run.verdict else []:
-        if threshold.result == "fail":
-            without_value = Highlight(
-                printable(threshold.metric), "no value", printable(threshold.why), "", is_missed=True
-            )
-            missed = metric_highlight(run, threshold.metric, threshold) or without_value
-            if missed not in shown:
-                shown = [*(tile for tile in shown if (tile.name, tile.scope) != (missed.name, missed.scope)), missed]
-    return [_without_repetition(metric) for metric in shown]
-
-
-def _without_repetition(tile: Highlight) -> Highlight:
-    """Drop the clauses of a tile's note that its scope already has."""
-    return tile._replace(note="; ".join(part for part in tile.note.split("; ") if part not in tile.scope.split(", ")))
 
 
 @cache

@@ -1,4 +1,4 @@
-"""The metrics of index.html: availability and the main metric of an entry, each with a small plot.
+"""The cells of index.html: the answers of an entry, with a small plot for downtime and availability.
 
     an experiment   its newest value        a point for each stored run, the oldest first
     a sweep         the median of its seeds  a point for each quantile
@@ -19,11 +19,15 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.search_documents import CompareDocument, SweepDocument, label_text
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.reports.formatting import PHASE_LABELS, format_rounded, scope_label, with_bounds
-from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, compare_answer, sweep_text
-from chaosctl.reports.summary import main_metric, unit_of
+from chaosctl.reports.formatting import format_rounded, scope_label, with_bounds
+from chaosctl.reports.rows import Row
+from chaosctl.reports.searches import sweep_text
+from chaosctl.reports.summary import summary_of
+from chaosctl.reports.tables import unit_of
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural, printable
+
+PLOTTED = ("downtime", "availability")
 
 MAX_RUNS = 30
 """The newest runs that a plot shows."""
@@ -43,26 +47,23 @@ class Sample(NamedTuple):
     """Whether the verdict of its run was not the expected one."""
     upper_bound: float = 0
 
+    def text(self, unit: str) -> str:
+        """Return "87.8 %", ">= 2.10 s" or "not measured"."""
+        if self.value is None:
+            return "not measured"
+        text = with_bounds(
+            format_rounded(self.value, unit), self.value, self.upper_bound, is_lower_bound=self.is_lower_bound
+        )
+        return f"{text}{' (disturbed)' if self.is_disturbed else ''}"
+
 
 @dataclass(frozen=True)
 class Trend:
-    """One metric: the sample that is printed, and all that are plotted."""
+    """One cell: the row that is printed, and the samples that are plotted."""
 
-    name: str
-    unit: str
-    shown: Sample
-    samples: Sequence[Sample]
-    note: str
-    """Says which sample is printed, and what the others are."""
-    scope: str = PHASE_LABELS["all"]
-
-    def text(self, sample: Sample) -> str:
-        """Return "87.8 %", ">= 2.10 s" or "not measured"."""
-        if sample.value is None:
-            return "not measured"
-        text = format_rounded(sample.value, self.unit)
-        text = with_bounds(text, sample.value, sample.upper_bound, is_lower_bound=sample.is_lower_bound)
-        return f"{text}{' (disturbed)' if sample.is_disturbed else ''}"
+    row: Row
+    unit: str = ""
+    samples: Sequence[Sample] = ()
 
     def points(self) -> Iterator[tuple[float, float, Sample]]:
         """Yield the x and y of each sample. One without a value is at half height."""
@@ -79,27 +80,25 @@ def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
     """Return the trends of an experiment, given its newest run and the folders of the others."""
     runs = [(folder, *_results_or_nothing(folder)) for folder in earlier[1 - MAX_RUNS :]]
     runs.append((newest.folder, newest.verdict, newest.metrics))
-    note = f"newest of {len(earlier) + 1} runs" if earlier else "1 run"
-    trends = []
-    for name in filter(None, ("availability", main_metric(newest))):
-        samples = [_sample_of_run(name, *run) for run in runs]
-        unit = "share" if name == "availability" else unit_of(newest, name)
-        scope = scope_label(name, is_closed_loop=newest.recording.info.is_closed_loop)
-        trends.append(Trend(printable(name), unit, samples[-1], samples, note, scope))
-    return trends
+    summary = summary_of(newest)
+    plots = [
+        Trend(row, unit_of(newest, row.name), [_sample_of_run(row.name, *run) for run in runs])
+        for row in (summary.downtime, *summary.metrics[:1])
+    ]
+    return [Trend(summary.consistency), *plots]
 
 
 def of_sweep(document: SweepDocument) -> list[Trend]:
     """Return how the metrics of a sweep spread over its seeds."""
-    names = [key.removesuffix("/all") for key in document["metrics"]]
     trends = []
-    for name in _availability_and_main(names, document["highlight"]):
+    for name in (each for each in PLOTTED if f"{each}/all" in document["metrics"]):
         spread = document["metrics"][f"{name}/all"]
         lower, upper = spread.get("at_least", ()), spread.get("upper_bounds", {})
         samples = {at: Sample(at, spread[at], at in lower, upper_bound=upper.get(at, 0)) for at in sweep_text.QUANTILES}
         note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
         scope = scope_label(name, is_closed_loop=document["is_closed_loop"])
-        trends.append(Trend(printable(name), spread["unit"], samples["median"], list(samples.values()), note, scope))
+        row = Row(name, samples["median"].text(spread["unit"]), f"{scope}; {note}")
+        trends.append(Trend(row, spread["unit"], list(samples.values())))
     return trends
 
 
@@ -107,8 +106,7 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
     """Return the medians of a comparison's variants."""
     rows = {row["metric"]: row for row in document["metrics"] if row["phase"] == "all" and not row["slice"]}
     trends = []
-    differing = [contrast.metric["metric"] for contrast in compare_answer.main_contrasts(document)]
-    for name in _availability_and_main(list(rows), [*document["named_metrics"], *differing, *document["highlight"]]):
+    for name in (each for each in PLOTTED if each in rows):
         samples = []
         for column, value in zip(document["columns"], rows[name]["values"], strict=True):
             label = printable(label_text(column["label"]))
@@ -119,8 +117,8 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
         word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
         worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
         scope = scope_label(name, is_closed_loop=document["columns"][samples.index(worst)]["is_closed_loop"])
-        note = f"{word} median: {worst.label}"
-        trends.append(Trend(printable(name), rows[name]["unit"], worst, samples, note, scope))
+        row = Row(name, worst.text(rows[name]["unit"]), f"{scope}; {word} median: {worst.label}")
+        trends.append(Trend(row, rows[name]["unit"], samples))
     return trends
 
 
@@ -137,15 +135,11 @@ def _results_or_nothing(folder: Path) -> tuple[VerdictDocument | None, RunMetric
 
 
 def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> Sample:
-    measured = metrics.find(name) if metrics else None
+    phase = "faults" if name == "availability" else "all"  # As in its row.
+    measured = metrics.find(name, phase=phase) or metrics.find(name) if metrics else None
     is_unexpected = verdict is None or not verdict.as_expected
     label = f"{printable(folder.name)}, {verdict.verdict if verdict else 'no verdict'}"
     if measured is None or measured.value is None or not math.isfinite(measured.value):
         return Sample(label, is_unexpected=is_unexpected)
     is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(name)
     return Sample(label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected, measured.upper_bound)
-
-
-def _availability_and_main(measured: Sequence[str], highlighted: Sequence[str]) -> list[str]:
-    by_importance = dict.fromkeys(["availability", *highlighted, *CLIENT_METRICS, *INTERNAL_METRICS])
-    return [name for name in by_importance if name in measured][:2]

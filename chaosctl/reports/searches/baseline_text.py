@@ -134,7 +134,7 @@ def caveats_of(comparison: BaselineComparison) -> list[str]:
 def next_steps(comparison: BaselineComparison) -> list[NextStep]:
     """Return the commands that help to understand the change, or to accept it."""
     first = "write your overrides into the file, then " if comparison.overrides else ""
-    save = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
+    save = f"chaosctl run --simulate --save-baseline {shell_argument(comparison.file)}"
     accept = NextStep(f"If you intended this change, {first}save and commit a new baseline", save)
     if not comparison.worse:
         return [accept]

@@ -256,14 +256,13 @@ class _Narrator:
         name = metric["metric"]
         one, other = contrast.sides_from(subject)
         value, other_value = self._value_text(one, metric), self._value_text(other, metric)
+        (first, comma), (second, second_comma) = self._name(one), self._name(other)
         if name not in WORDINGS:
             what = join_nonempty(" ", name, _scope_text(metric))
-            first = self._name(one).removesuffix(",")
-            return f"{what} was {value} for {first}, and {other_value} for {self._name(other).removesuffix(',')}"
+            return f"{what} was {value} for {first}, and {other_value} for {second}"
 
         wording, short_wording = _wordings(name, one)
-        first, second = self._name(one), self._name(other)
-        if _wordings(name, other)[0] != wording or second.endswith(","):  # After a clause, the verb must come again.
+        if _wordings(name, other)[0] != wording or second_comma:  # After a clause, the verb must come again.
             short_wording = _wordings(name, other)[0]
         elif other.value["max"] == 0 and other_value in ("0", "0 %"):
             other_value = "none"
@@ -271,7 +270,9 @@ class _Narrator:
             other_value = f"only {other_value}"
         deed = wording.format(value, s=plural(one.value["median"], ""))
         other_deed = short_wording.format(other_value, s=plural(other.value["median"], ""))
-        return f"{first} {join_nonempty(' ', deed, _scope_text(metric))}, and {second} {other_deed}"
+        return (
+            f"{first}{comma} {join_nonempty(' ', deed, _scope_text(metric))}, and {second}{second_comma} {other_deed}"
+        )
 
     def _value_text(self, side: Side, metric: ComparedMetric) -> str:
         value = side.value
@@ -279,12 +280,16 @@ class _Narrator:
         coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
         return format_median(value, unit, at_least="at least") + coverage
 
-    def _name(self, side: Side) -> str:
+    def _name(self, side: Side) -> tuple[str, str]:
+        """Return the name of a variant, the first time with its failure, and the comma that ends that clause."""
         name = _label_text([side.name])
-        if side.column in self._introduced:
-            return name
+        is_new = side.column not in self._introduced
         self._introduced.append(side.column)
-        return f"{name}, which {_failure_text(side.column)}," if "fail" in side.column["verdicts"] else name
+        return (
+            (f"{name}, which {_failure_text(side.column)}", ",")
+            if is_new and "fail" in side.column["verdicts"]
+            else (name, "")
+        )
 
 
 def _wordings(metric: str, side: Side) -> tuple[str, str]:

@@ -11,6 +11,7 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.files.findings import Evidence
 from chaosctl.analysis.history.files.search_documents import Step as Input
+from chaosctl.analysis.history.order import body_of, rows_in_order
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
@@ -22,7 +23,6 @@ from chaosctl.reports.sequence.notes import event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import answer_words, event_words, request_words, words_for
-from chaosctl.reports.transcript import body_of, rows_in_order
 from chaosctl.support.text import plural, printable
 
 CAPTION = (

@@ -22,9 +22,6 @@ from chaosctl.support.text import plural
 
 ROWS = 32
 
-MIN_OTHER_ROWS = 4
-"""Besides the rows of `Rank.TURN` and above."""
-
 
 class Lifeline(NamedTuple):
     """A node, a service or the clients."""
@@ -109,11 +106,6 @@ class Diagram:
     def rows_of(self, steps: Sequence[Step]) -> list[Row]:
         """Return a row for each of these steps, such as those that a gap stands for."""
         return [self._row(step, _moment_ns(steps, position), {}) for position, step in enumerate(steps)]
-
-    @property
-    def min_rows(self) -> int:
-        """How many rows it takes to show the steps of `Rank.TURN` and above, and a few between them."""
-        return sum(step.rank <= Rank.TURN for step in self._joined_steps) + MIN_OTHER_ROWS
 
     @cached_property
     def _joined_steps(self) -> list[Step]:

@@ -19,6 +19,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
+from chaosctl.reports.harm import failed_checks
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
@@ -30,7 +31,6 @@ from chaosctl.reports.sequence.scene import Scene, choose_scene, scene_of_operat
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
-from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 

@@ -25,12 +25,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from chaosctl.analysis.history.order import Row, body_of, rows_in_order
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.transcript import Row, body_of, rows_in_order
 from chaosctl.support.units import NS_PER_MS
 
 MAX_ROWS = 60_000

@@ -1,13 +1,5 @@
 """Render the full report of a run for a terminal, as `chaosctl report` prints it.
 
-    ✓ PASS  raft-election-leader-crash  (as expected)
-      11 of 11 checks passed. 1 of 1 threshold met.
-      Tested: raft-election, 5 nodes, simulation, seed 1
-
-    ...
-    metrics                      before   faults    after       all
-    availability in 0.5 s         100 %     71 %    100 %   87.86 %
-
 The report has seven sections: an opening, a sequence diagram, the checks, a timeline, the metrics, why operations were
 not served, and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
 """
@@ -22,30 +14,29 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import summary
+from chaosctl.reports import tables
 from chaosctl.reports.commands import run_argument
-from chaosctl.reports.episodes import Episodes, episodes_of
+from chaosctl.reports.episodes import Episodes
 from chaosctl.reports.evidence import Explanation, explain_checks
-from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.facts import MAX_FACTS, fact_rows
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.logs import merged_logs, quotes_of
-from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.story import story_of
-from chaosctl.reports.summary import ResultLine
+from chaosctl.reports.logs import merged_logs
+from chaosctl.reports.summary import summary_of
 from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.reports.tables import ResultLine
 from chaosctl.reports.terminal.parts import (
     COLUMN_GAP,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
     availability_style,
+    command_lines,
     diagram_block,
     facts_table,
     grid,
     headline,
-    highlights_table,
     indented,
+    opening,
     paragraph_of,
-    quotes_block,
     steps_table,
     unwrapped_line,
     verdict_style,
@@ -74,7 +65,7 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
-    if diagram := diagram_of(run):
+    if diagram := summary_of(run).diagram:
         console.print(
             _title("sequence"), diagram_block(diagram, symbols, width), paragraph_of(diagram.caption, width), ""
         )
@@ -91,41 +82,26 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
 
 def render_headline(run: StoredRun, console: Console) -> None:
     """Print the verdict alone, on one line."""
-    console.print(headline(story_of(run), symbols_for(console.encoding)), soft_wrap=True)
+    console.print(headline(summary_of(run), symbols_for(console.encoding)), soft_wrap=True)
 
 
 # The opening.
 
 
 def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> RenderableType:
-    """Lay out the `Story` of the run: its verdict, the reasons, what the faults did, and the next command."""
-    story = story_of(run)
-    parts: list[RenderableType] = [headline(story, symbols)]
-    parts += [paragraph_of(reason, width) for reason in story.reasons]
-    if quotes := quotes_of(run):
-        parts.append(quotes_block(quotes, width))
-    parts.append(paragraph_of(f"Tested: {story.tested}", width))
-
-    if story.description:
-        parts += ["", paragraph_of(story.description, width)]
-    episodes = episodes_of(run)
-    if episodes:
-        parts += _episode_parts(run, episodes, width, show_all=show_all)
-    if show_all or not episodes:
-        facts = facts_of(run)
-        parts.append(facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
-    parts += [""] if episodes and story.not_tried else []
-    parts += [paragraph_of(line, width) for line in story.not_tried]
-
-    parts.append("")
-    if story.metrics:
-        parts.append(highlights_table(story, width))
-    if story.unserved:
-        parts.append(paragraph_of(story.unserved.text, width))
-    if story.reproduce_command:
-        parts.append(unwrapped_line(f"  Reproduce: {story.reproduce_command}"))
-    parts.append(unwrapped_line(f"  Next: {story.next_command}"))
-    return Group(*parts)
+    """Lay out the whole `Summary`."""
+    summary = summary_of(run)
+    parts = [*opening(summary, symbols, width)]
+    if summary.description:
+        parts += ["", paragraph_of(summary.description, width)]
+    if summary.episodes:
+        parts += _episode_parts(run, summary.episodes, width, show_all=show_all)
+    if show_all or not summary.episodes:
+        parts.append(facts_table(fact_rows(run, summary.facts, len(summary.facts) if show_all else MAX_FACTS), width))
+    parts += ["", *(paragraph_of(line, width) for line in (*summary.remarks, *summary.limits))]
+    return Group(
+        *parts, *command_lines({"Reproduce": summary.reproduce_command, "Next": summary.next_command("--html")})
+    )
 
 
 def _episode_parts(run: StoredRun, episodes: Episodes, width: int, *, show_all: bool) -> list[RenderableType]:
@@ -149,14 +125,14 @@ def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bo
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
         parts += [_evidence_table(explanation), ""]
 
-    thresholds = [threshold for threshold in summary.threshold_lines(run) if threshold.result != "pass" or show_all]
+    thresholds = [threshold for threshold in tables.threshold_lines(run) if threshold.result != "pass" or show_all]
     for threshold in thresholds:
         result = ResultLine(threshold.result, f"threshold {threshold.name}", threshold.text)
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
     if thresholds:
         parts.append("")
 
-    passed = [check.name for check in summary.check_lines(run) if check.result == "pass"]
+    passed = [check.name for check in tables.check_lines(run) if check.result == "pass"]
     if passed:
         parts += [_passed_checks(passed, symbols, width), ""]
     return Group(*parts)
@@ -217,7 +193,7 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
 
 def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> RenderableType:
     """Return the metrics by phase: the main ones, or all."""
-    phases, rows, notes = summary.metric_table(run, show_all=show_all)
+    phases, rows, notes = tables.metric_table(run, show_all=show_all)
     values_width = 0
     for column, phase in enumerate(phases, 1):
         cells = [phase, *(row[column] for row in rows)]
@@ -226,12 +202,12 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
 
     table = grid(Column(overflow="fold", ratio=1), *(Column(justify="right", overflow="fold") for _ in phases), gap=1)
     headings = phases if len(phases) > 1 else ("",)
-    table.add_row(_title(summary.metrics_title(run)), *map(_title, headings))
+    table.add_row(_title(tables.metrics_title(run)), *map(_title, headings))
     for name, *values in rows:
         table.add_row(Text("\n".join(wrap(name, name_width))), *map(Text, values))
 
     parts: list[RenderableType] = [table, *(Text(note, style="dim", overflow="fold") for note in notes)]
-    omitted = len(run.metrics or {}) - summary.MAX_METRICS
+    omitted = len(run.metrics or {}) - tables.MAX_METRICS
     if show_all or omitted <= 0:
         return Group(*parts, "")
     hint = unwrapped_line(f"{omitted} more metrics: chaosctl report --all {run_argument(run)}", "dim")
@@ -266,7 +242,7 @@ def _unserved_section(run: StoredRun, width: int) -> RenderableType:
 
 
 def _problem_section(run: StoredRun) -> RenderableType:
-    problems = summary.problem_lines(run)
+    problems = tables.problem_lines(run)
     if not problems:
         return Group()
     lines = [indented(Text(f"! {problem}", overflow="fold")) for problem in problems]

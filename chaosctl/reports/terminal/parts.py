@@ -1,13 +1,13 @@
 """The headline, paragraphs and tables that open the report of a run in a terminal.
 
-`full.py` prints them all in the full report, and `screen.py` as many as fit one screen.
+`screen.py` puts them together for the first screen, and `full.py` for the full report.
 
 Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
 symbol or word that says the same.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from textwrap import wrap
 
 from rich.console import Group, RenderableType
@@ -17,12 +17,12 @@ from rich.text import Text
 
 from chaosctl.reports.facts import LEFT_OUT
 from chaosctl.reports.formatting import join_nonempty, time_text
-from chaosctl.reports.logs import MAX_QUOTES, Quotes
+from chaosctl.reports.logs import Quotes
 from chaosctl.reports.outline import Line, Outline
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.steps import StepRow
-from chaosctl.reports.story import Story
+from chaosctl.reports.summary import Summary
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import shorten
 
@@ -34,7 +34,6 @@ INDENT = 2
 COLUMN_GAP = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_QUOTE_WIDTH = 30
-MIN_TABLE_WIDTH = 50  # In a narrower table, even short words are broken.
 
 SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms)\b|%)")
 
@@ -42,16 +41,42 @@ SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms)\b|%)")
 # Parts of the opening.
 
 
-def headline(story: Story, symbols: Symbols) -> Text:
-    """Return the verdict line, which is red only if the verdict is unexpected."""
-    # An unexpected pass must look like a failure, so an unexpected verdict takes its style from the story's tone.
-    styled_as = story.verdict if story.is_expected else story.tone
-    style = verdict_style(styled_as, is_expected=story.is_expected)
+def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
+    """Return the verdict with the `name` of its run. It is red only if it is unexpected, as even a pass may be."""
+    style = verdict_style(summary.verdict if summary.is_expected else summary.tone, is_expected=summary.is_expected)
     text = Text(overflow="fold")
-    text.append(f"{symbols.verdicts.get(story.verdict, '!')} {story.label}", style=style)
-    text.append(f"  {story.name}", style="bold")
-    text.append(f"  ({story.expectation})", style="green" if story.is_expected else "")
+    text.append(f"{symbols.verdicts.get(summary.verdict, '!')} {summary.label}", style=style)
+    text.append(f"  {name or summary.name}", style="bold")
+    if summary.tone != "pass":
+        text.append(f"  ({summary.expectation})", style="green" if summary.is_expected else "")
     return text
+
+
+def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[RenderableType]:
+    """Yield how both reports begin: the verdict, the answers and other rows, and the reasons with their evidence."""
+    first = headline(summary, symbols)
+    if first.cell_len + len(tested := f"    {summary.tested}") <= width:
+        yield from (first.append(tested), "")
+    else:
+        yield from (first, paragraph_of(summary.tested, width))
+
+    column = INDENT + min(width // 3, max(len(row.name) for row in summary.rows)) + COLUMN_GAP
+    for row in summary.rows:
+        style = verdict_style(row.result, is_expected=summary.is_expected) if row.result else ""
+        name = f"{symbols.verdicts.get(row.result, ' ')} {row.name} ".ljust(column)
+        text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
+        yield Text.assemble((name, style), text, overflow="fold")
+
+    if summary.reasons:
+        yield from ("", *(paragraph_of(reason, width) for reason in summary.reasons))
+    if summary.quotes:
+        yield _quotes_block(summary.quotes, width)
+    yield from (paragraph_of(doubt, width, sign="!") for doubt in summary.doubts)
+
+
+def command_lines(commands: Mapping[str, str]) -> list[Text]:
+    """Return a line for each command that there is, after its purpose."""
+    return [unwrapped_line(f"  {purpose}: {command}") for purpose, command in commands.items() if command]
 
 
 def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> RenderableType:
@@ -88,17 +113,17 @@ def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, wid
     return Group(*texts)
 
 
-def quotes_block(quotes: Quotes, width: int, limit: int = MAX_QUOTES, rows_each: int = 3) -> RenderableType:
-    """Lay out at most `limit` lines of the logs below their heading, each cut to about `rows_each` rows."""
-    shown = quotes.in_order(limit)
+def _quotes_block(quotes: Quotes, width: int) -> RenderableType:
+    """Lay out lines of the logs below their heading, each cut to about two rows."""
+    shown = quotes.in_order()
     time_width, node_width = max(len(quote.time) for quote in shown), max(len(quote.node) for quote in shown)
     texts = []
     for quote in shown:
         label = f"    {quote.time:>{time_width}}  {quote.node:<{node_width}}  "
         room = max(MIN_QUOTE_WIDTH, width - len(label))
-        rows = wrap(shorten(quote.text, room * rows_each - len(quote.repeats)) + quote.repeats, room)
+        rows = wrap(shorten(quote.text, 2 * room - len(quote.repeats)) + quote.repeats, room)
         texts.append(Text.assemble((label, "dim"), ("\n" + " " * len(label)).join(rows), overflow="fold"))
-    return Group(paragraph_of(quotes.heading(limit), width), *texts)
+    return Group(paragraph_of(quotes.heading(), width), *texts)
 
 
 def steps_table(steps: Sequence[StepRow]) -> RenderableType:
@@ -107,20 +132,6 @@ def steps_table(steps: Sequence[StepRow]) -> RenderableType:
     for row in steps:
         is_heading = table.row_count == 0
         table.add_row(*map(Text, row), style="bold" if is_heading else "")
-    return indented(table)
-
-
-def highlights_table(story: Story, width: int) -> RenderableType:
-    """Lay out the key metrics: name, value and note."""
-    is_wide = width > MIN_TABLE_WIDTH
-    name, value = (Column(overflow="fold", no_wrap=is_wide) for _ in range(2))
-    table = grid(name, value, Column(overflow="fold"), gap=COLUMN_GAP)
-
-    name_width = max(len(metric.name) for metric in story.metrics)
-    value_width = max(len(metric.value) for metric in story.metrics)
-    note_width = width - (INDENT + name_width + COLUMN_GAP + value_width + COLUMN_GAP)
-    for metric in story.metrics:
-        table.add_row(metric.name, metric.value, wrap_text(metric.note, note_width))
     return indented(table)
 
 
@@ -139,9 +150,9 @@ def availability_style(sign: str, symbols: Symbols) -> str:
 # Layout.
 
 
-def paragraph_of(text: str, width: int) -> RenderableType:
-    """Wrap and indent a paragraph. `width` includes the indent."""
-    return indented(Text(wrap_text(text, width - INDENT), overflow="fold"))
+def paragraph_of(text: str, width: int, sign: str = " ") -> RenderableType:
+    """Wrap and indent a paragraph, with a `sign` in the margin. `width` includes the indent."""
+    return Text(f"{sign} " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="fold")
 
 
 def unwrapped_line(text: str, style: str = "") -> Text:

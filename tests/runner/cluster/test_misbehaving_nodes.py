@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.reports import summary
+from chaosctl.reports import tables
 from chaosctl.runner.cluster import members
 from chaosctl.runner.recording.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runner.runtimes.processes import Processes
@@ -43,7 +43,7 @@ def answering_nodes(run):
 
 
 def problem_report(run):
-    return "\n".join(summary.problem_lines(read_run(run.finished.folder)))
+    return "\n".join(tables.problem_lines(read_run(run.finished.folder)))
 
 
 def test_a_correct_node_has_no_problems(run_nodes):

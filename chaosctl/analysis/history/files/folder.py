@@ -60,7 +60,6 @@ STEPS_FILE = "steps.json"
 BASELINE_FILE = "baseline.json"
 HTML_REPORT_FILE = "report.html"
 HTML_INDEX_FILE = "index.html"
-JUNIT_FILE = "junit.xml"
 LATEST_LINK = "latest"
 LAST_COMMAND_FILE = ".last-command.json"
 

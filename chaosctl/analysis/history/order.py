@@ -1,0 +1,86 @@
+"""The rows of all four logs of a run in one order, for transcripts and diagrams."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from heapq import merge
+from itertools import groupby
+from operator import attrgetter
+from typing import Any
+
+import msgspec
+
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.faults.row import FaultRow
+from chaosctl.node.messages import RUNNER
+
+Row = Operation | EventRow | MessageRow | FaultRow
+
+# Stand in for the actor of rows that no client or node caused. No real name has a space.
+_FAULT_ACTOR = "a fault"
+_EXIT_ACTOR = "an end"
+
+
+def rows_in_order(recording: Recording) -> Iterator[Row]:
+    """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
+    logs = recording.faults, recording.operations, recording.events, recording.messages()
+    rows: Iterator[Row] = merge(*logs, key=attrgetter("time"))
+    for _, simultaneous in groupby(rows, key=attrgetter("time")):
+        yield from _in_causal_order(simultaneous)
+
+
+def body_of(row: MessageRow) -> dict[str, Any]:
+    """Return the fields of a message, if it has any. Reading a log does not validate them, so they may be damaged."""
+    try:
+        return msgspec.json.decode(bytes(row.body).decode(errors="replace"), type=dict[str, Any])
+    except (msgspec.DecodeError, RecursionError):
+        return {}
+
+
+def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
+    """Put rows with the same time into a plausible causal order.
+
+    They come from four files, so their real order is lost. In a simulation, a node often receives a message, reports an
+    event and replies, all at the same time. The reader expects the event between the two messages.
+
+    So the messages keep their order, and every other row waits. The rows of an actor are released just before the next
+    message that it sends, unless they are events that came after that. Faults are released just before a dropped
+    message. Rows that still wait come last.
+
+    `simultaneous` must yield the messages after all other rows. `merge` does so, because they are its last input.
+    """
+    waiting: defaultdict[str, list[Row]] = defaultdict(list)
+    for row in simultaneous:
+        if not isinstance(row, MessageRow):
+            waiting[_actor(row)].append(row)
+            continue
+        if row.status == "sent":
+            own = waiting.pop(row.process, [])
+            later = [each for each in own if isinstance(each, EventRow) and 0 < row.id <= each.after_message]
+            yield from own[: len(own) - len(later)]
+            if later:
+                waiting[row.process] += later
+        elif row.status == "dropped":
+            yield from waiting.pop(_FAULT_ACTOR, ())
+        yield row
+    yield from sorted((row for rows in waiting.values() for row in rows), key=_leftover_rank)
+
+
+def _actor(row: Operation | EventRow | FaultRow) -> str:
+    """Return the client or node behind a row.
+
+    Faults and exits get pseudo-actors, which send no messages. If an exit belonged to its node, it would be released
+    before the last message of that node, and a dead node would seem to send.
+    """
+    if isinstance(row, Operation):
+        return row.client
+    if isinstance(row, FaultRow):
+        return _FAULT_ACTOR
+    return _EXIT_ACTOR if row.role == RUNNER and row.event in ("killed", "exited") else row.node
+
+
+def _leftover_rank(row: Row) -> int:
+    """Order the remaining rows of an instant: actions of nodes, the faults they triggered, then runner events."""
+    if isinstance(row, FaultRow):
+        return 1
+    return 2 if isinstance(row, EventRow) and row.role == RUNNER else 0

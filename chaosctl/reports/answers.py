@@ -1,0 +1,154 @@
+"""Was data harmed, for how long was it down, and which fault did it? Every report begins with these answers.
+
+    ✗ consistency  36 acknowledged writes lost (2 of 5 checks failed)
+      downtime     0.22 s for the majority, 1.00 s for the clients of n2
+      fault        a partition isolates n2 (leader) from 1.000 s to 2.000 s
+
+An answer claims only what was checked. So each of its phrases comes from one check, or from a metric that has samples.
+"""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.analysis.history.files.findings import Rank, Verdict
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.verdict.blame import action_behind
+from chaosctl.reports.facts import roles_at
+from chaosctl.reports.fault_text import fault_clause, time_phrase
+from chaosctl.reports.formatting import format_measured, join_nonempty
+from chaosctl.reports.harm import blamed_faults, doubled_count, failed_checks
+from chaosctl.reports.outages import downtime_notes, downtime_phrases
+from chaosctl.reports.rows import Row, row_of, threshold_on
+from chaosctl.reports.tables import overall_value
+from chaosctl.support.text import printable
+
+MAX_PHRASES = 2
+
+HARMS_OF_WORKLOAD = {
+    "{assets} lost or created": ("conservation",),
+    "transaction half done": ("atomic-commit", "eventual-atomicity"),
+    "order lost": ("orders-kept",),
+    "item oversold": ("never-oversold",),
+    "task lost": ("no-task-lost",),
+    "lock held twice": ("mutual-exclusion",),
+    "ID given twice": ("unique-ids",),
+    "message lost or skipped": ("kafka",),
+}
+"""What a workload is about, with the checks that look for it. After a pass, the answer is "no" and these words."""
+
+OTHER_HARMS = {
+    "work done twice": ("single-effect", "sold-once", "one-effect-a-task"),
+    "message delivered twice": ("single-delivery",),
+    "work lost or doubled": ("effects", "changes"),
+    "wrong answer": ("linearizable", "echo", "ack-truth", "statement-order", "counter-sums", "cache-reads"),
+    "account overdrawn": ("no-overdraft", "never-overdrawn"),
+    "forbidden anomaly of isolation": (*LEVELS, "long-fork"),
+    "two values chosen": ("agreement",),
+    "replicas that stay different": ("convergence", "log-agreement"),
+    "two leaders in one term": ("election-safety",),
+    "two leaders at work": ("one-effective-leader", "leases-disjoint", "one-leader-serves"),
+    "lasting split brain": ("leader-steps-down",),
+    "crash overlooked": ("strong-completeness",),
+}
+"""These come after the counts of lost writes and stale reads, which say more."""
+
+
+def consistency_row(run: StoredRun) -> Row:
+    """Return the harm that the run has found, or else the harm that it has ruled out."""
+    checks = run.verdict.checks if run.verdict else {}
+    of_safety = {name: check for name, check in checks.items() if check.rank is not Rank.PROGRESS}
+    of_safety.pop("leader-replaced", None)  # The downtime shows a missed takeover.
+    result = Verdict.worst([check.result for check in of_safety.values()])
+    findings = [*_checked(run, HARMS_OF_WORKLOAD), *_counted(run), *_checked(run, OTHER_HARMS)]
+    harms = [text for text, is_harm in findings if is_harm]
+    leaders = list(_overlap_of_leaders(run))
+    is_data_harmed = any(check.rank is Rank.DATA for check in failed_checks(run).values())
+    is_open = any(check.result == "unknown" for check in of_safety.values()) or not run.recording.complete
+
+    if is_data_harmed or is_open:
+        phrases = harms[:MAX_PHRASES] or ["data harmed" if is_data_harmed else "not proven"]
+    elif harms:  # The first finding is about the worst harm, so a reader wants to know if that is absent.
+        phrases = [*harms, *(f"but {text}" for text, is_harm in findings[:1] if not is_harm)][:MAX_PHRASES]
+    else:
+        phrases = [text for text, _ in findings[: MAX_PHRASES - len(leaders)]]
+    if result is Verdict.FAIL and not harms:
+        phrases.insert(0, f"{next(name for name in failed_checks(run) if name in of_safety)} violated")
+
+    passed_count, failed_count = (sum(check.result == word for check in checks.values()) for word in ("pass", "fail"))
+    total = count_text(len(checks), "check")
+    if failed_count:
+        note = f"{failed_count} of {total} failed"
+    else:
+        note = f"{total} passed" if passed_count == len(checks) else f"{passed_count} of {total} passed"
+    value = ", ".join([*phrases, *leaders]) or "no data checked"
+    return Row("consistency", printable(value), note if checks else "", "" if result is Verdict.PASS else result)
+
+
+def downtime_row(run: StoredRun) -> Row:
+    """Return the longest outage, and what other clients suffered. Without clients, a takeover is all there is."""
+    info = run.recording.info
+    if info.is_counterexample:
+        return Row("downtime", "not measured", "a counterexample has no true times")
+    if measured := threshold_on(run, "downtime") or overall_value(run, "downtime"):
+        row = row_of(run, "downtime", measured, list(downtime_notes(run.recording)))
+        return row._replace(value=printable(", ".join(downtime_phrases(run.recording, row.value))))
+    if takeover := overall_value(run, "takeover-time"):
+        row = row_of(run, "takeover-time", takeover)
+        return row._replace(name="downtime", value=f"{row.value} until the takeover by a new leader")
+    why = "a script asks too rarely" if info.is_scripted else "there was no load"
+    return Row("downtime", "not measured", why if run.metrics else "")
+
+
+def fault_row(run: StoredRun) -> Row:
+    """Return the fault behind a failure. It says so if the run has none to blame."""
+    recording, phases = run.recording, Phases.of(run.recording)
+    blamed = blamed_faults(run) if failed_checks(run) or len(phases.faults) > 1 else phases.faults
+    actions = [action_behind(fault, recording) for fault in blamed]  # A crash may only bring out their damage.
+    clauses = []
+    for fault in (each for each in phases.faults if each in blamed or each.row in actions):
+        name = "" if fault.row.name == fault.row.kind else fault.row.name
+        clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+        time = "" if recording.info.is_counterexample else time_phrase(fault, phases.end_ns)
+        clauses.append(join_nonempty(": ", name, clause + time))
+    without = "the run does not tie this failure to one fault" if phases.faults else "none was injected"
+    return Row("fault", printable("; ".join(clauses)) or without)
+
+
+def _checked(run: StoredRun, harms: dict[str, tuple[str, ...]]) -> Iterator[tuple[str, bool]]:
+    """Yield a phrase for each harm that the checks have decided, and whether they found it."""
+    checks = run.verdict.checks if run.verdict else {}
+    for harm, names in harms.items():
+        results = [checks[name].result for name in names if name in checks]
+        if results and (result := Verdict.worst(results)) is not Verdict.UNKNOWN:
+            words = harm.format(assets="money" if run.recording.info.workload == "bank" else "money or goods")
+            yield (words, True) if result is Verdict.FAIL else (f"no {words}", False)
+
+
+def _counted(run: StoredRun) -> Iterator[tuple[str, bool]]:
+    """Yield the same for the metrics. They also show harm that the design allows, and so no check looks for."""
+    noun = "message" if run.recording.info.workload in ("queue", "bank", "order") else "write"
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    if lost and lost.value:
+        yield f"{'at least ' * lost.is_lower_bound}{count_text(int(lost.value), f'acknowledged {noun}')} lost", True
+    elif lost and lost.samples:
+        yield f"no lost {noun} seen" if lost.is_lower_bound else f"no {noun} lost", False
+    if doubled := doubled_count(run):
+        yield f"{count_text(doubled, noun)} doubled", True
+    if stale and stale.value:
+        yield f"{round(stale.value * stale.samples)} of {stale.samples} reads stale", True
+    elif stale and stale.samples:
+        yield "no stale read", False
+    if (damaging := overall_value(run, "damaging-writes")) and damaging.value:
+        yield f"{count_text(int(damaging.value), 'write')} of an old leader accepted", True
+
+
+def _overlap_of_leaders(run: StoredRun) -> Iterator[str]:
+    """Yield for how long two nodes led. In a pattern with data, its checks of that data tell whether it mattered."""
+    info, overlap = run.recording.info, overall_value(run, "dual-leader-time")
+    is_election = info.workload in ("leadership", "none") and not info.is_counterexample
+    if overlap and overlap.value and (is_election or info.has_real_programs):
+        yield f"two nodes claimed to lead for {format_measured(overlap, 's', at_least='at least')}"
+    elif overlap and is_election and not overlap.is_lower_bound:
+        yield "never two leaders at once"

@@ -1,0 +1,118 @@
+"""What a run has not tried, not checked or not seen, which limits what its pass means."""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.history.event_types.runner import (
+    CallRefused,
+    Exited,
+    FaultLengthened,
+    FileDamaged,
+    NoFileDamaged,
+    NotTried,
+    OutsideTraffic,
+    RateChosen,
+    ScenarioLearned,
+    StepEnded,
+    UnlabelledTraffic,
+    UnreadTraffic,
+)
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import error_text
+from chaosctl.analysis.verdict.decide import skipped_checks
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.reports.fault_text import describe_damage
+from chaosctl.reports.steps import ineffective_faults
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
+
+MAX_LISTED_DAMAGES = 3
+
+
+def untested_notes(recording: Recording) -> list[str]:
+    """Return a sentence for each reason why faults, checks, operations or traffic were left out."""
+    notes = [*_adaptations(recording), *blind_spots(recording)]
+    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", not_tried(recording))):
+        for why in dict.fromkeys(reasons.values()):
+            names = ", ".join(name for name in reasons if reasons[name] == why)
+            notes.append(f"{title}: {names} ({why.rstrip('.')}).")
+    return list(map(printable, notes))
+
+
+def not_checked(recording: Recording) -> dict[str, str]:
+    """Return the default checks that do not fit this service, each with the reason."""
+    why = 'they need terms: if the leader tells its term, add answer = "term" to `leader`'
+    without_terms = {} if recording.info.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
+    return without_terms | skipped_checks(recording)
+
+
+def not_tried(recording: Recording) -> dict[str, str]:
+    """Return the faults that had no effect or were left out, each with the reason."""
+    reasons = ineffective_faults(recording) | {event.fault: event.why for event in events_of(recording, NotTried)}
+    for step in events_of(recording, StepEnded)[:1]:
+        # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
+        why = "availability there is that of the other operations"
+        reasons = {f"{operation} during faults": why for operation in step.held_back} | reasons
+    return reasons
+
+
+def blind_spots(recording: Recording) -> Iterator[str]:
+    """Yield what may have hidden a bug from the faults and the checks that did run. Not yet printable."""
+    if events_of(recording, ScenarioLearned):
+        yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."
+    yield from _damage_notes(recording)
+    yield from _sync_error_notes(recording)
+    yield from (f"Not seen: {traffic.why}" for traffic in events_of(recording, UnlabelledTraffic))
+    yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
+
+
+def _adaptations(recording: Recording) -> Iterator[str]:
+    for chosen in events_of(recording, RateChosen):
+        unit = "iterations of the scenario" if events_of(recording, ScenarioLearned) else "operations"
+        yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
+    for last in events_of(recording, FaultLengthened)[-1:]:
+        takeover_s, length_s = last.takeover_ns / NS_PER_S, last.length_ns / NS_PER_S
+        why = f"A takeover took {takeover_s:.1f} s" if takeover_s else "No step measures a takeover"
+        yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be noticed."
+
+
+def _damage_notes(recording: Recording) -> Iterator[str]:
+    """Yield which files were damaged, and whether their nodes served afterwards, which they need not."""
+    for node in sorted(damaged_nodes(recording)):
+        damages = [event for event in events_of(recording, FileDamaged) if event.node == node]
+        text = f"Damaged: {'; '.join(map(describe_damage, damages[:MAX_LISTED_DAMAGES]))}"
+        text += f"; and {len(damages) - MAX_LISTED_DAMAGES} more." if len(damages) > MAX_LISTED_DAMAGES else "."
+        if not recording.complete:
+            yield text
+        elif node in nodes_that_stayed_down(recording):
+            exits = [each for each in events_of(recording, Exited) if each.node == node and each.time > damages[0].time]
+            cause = next((f": {each.error}" for each in reversed(exits) if each.error), ".")
+            yield f"{text} {node} stayed down, which is allowed{cause}"
+        elif failed := failed_final_reads(recording, node):
+            yield f"{text} {node} did not serve every final read, which is allowed ({error_text(failed[-1])})."
+        else:
+            yield f"{text} {node} was up at the end."
+    spared = {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}
+    if spared:
+        yield f"Not tried: damage to a file of {', '.join(sorted(spared))} (only a minority may be damaged in a run)."
+
+
+def _sync_error_notes(recording: Recording) -> Iterator[str]:
+    """Yield a note if no power cut could show that a real program has ignored a failed sync."""
+    faults = Phases.of(recording).faults if recording.info.subject_kind == "service" else []
+    errors = [each for each in faults if isinstance(each.row.fault, Disk) and each.row.fault.mode == "fsync-error"]
+    cuts = [each for each in faults if isinstance(each.row.fault, Crash) and each.row.fault.disk == POWER_CUT]
+    is_tried = any(
+        error.start_ns <= cut.start_ns <= error.end_ns and set(error.row.targets) & set(cut.row.targets)
+        for error in errors
+        for cut in cuts
+    )
+    if errors and not is_tried:
+        yield (
+            f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
+            f'Add a crash with disk = "{POWER_CUT}" and the same `target`'
+            + (" and `at`." if recording.info.is_stepwise else ", before that fault ends.")
+        )

@@ -1,0 +1,155 @@
+"""The sentences of a summary, in three lists. None of them is printable yet.
+
+- *Reasons* explain a verdict other than an expected pass.
+- *Doubts* name what can make the result untrue, such as a busy machine. The first screen has them too.
+- *Remarks* are only for the full report.
+"""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import overlaps_of
+from chaosctl.analysis.verdict.blame import blamed_fault
+from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
+from chaosctl.reports.causes import likely_causes
+from chaosctl.reports.formatting import (
+    CLIENT_KINDS,
+    format_bounds,
+    format_measured,
+    join_nonempty,
+)
+from chaosctl.reports.harm import failed_checks, fault_to_blame, lasting_slowness, loss_sentence
+from chaosctl.reports.refusals import refusals_note, undeclared_status_hints
+from chaosctl.reports.tables import threshold_name, time_share_words, unit_of
+from chaosctl.support.text import plural
+
+MAX_REASONS = 3
+"""Reasons for an unknown verdict that a report shows; all are in verdict.json."""
+
+
+def reasons_of(run: StoredRun) -> Iterator[str]:
+    """Yield why a run has its verdict, the most important first, and then what the user can do."""
+    verdict = run.verdict
+    if verdict is None:
+        yield from run.recording.notes
+        return
+    if is_fixed(run):
+        yield from _why_fixed(run, verdict)
+        return
+
+    failed = failed_checks(run)
+    if not run.recording.is_interrupted:  # They might still have failed.
+        yield from _missing_failures(verdict, [name for name in run.experiment.expect.violates if name not in failed])
+    if verdict.verdict == "fail":
+        yield from _why_failed(run, verdict, list(failed))
+    elif verdict.verdict == "unknown":
+        yield from _why_unknown(verdict)
+    yield from likely_causes(run)
+
+
+def doubts_of(run: StoredRun) -> Iterator[str]:
+    """Yield what may have decided the verdict or a number, other than the system. The reasons are not repeated."""
+    recording, info, verdict = run.recording, run.recording.info, run.verdict
+    if verdict is None:
+        return
+    if verdict.disturbance and not (verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons):
+        yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
+    if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:  # It may have been temporary.
+        yield describe_overloads(recording)
+    if not (verdict.verdict == "unknown" and info.short_timeouts and info.timeout_advice):
+        yield info.timeout_warning
+    if verdict.verdict == "pass":
+        yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
+        for step in events_of(recording, StepRepeated):
+            yield (
+                f"But no node took over in {step.fault}. A standby may still have been catching up, so chaosctl"
+                " waited and repeated that fault, and then one did."
+            )
+    yield from undeclared_status_hints(recording)
+
+
+def remarks_of(run: StoredRun) -> Iterator[str]:
+    """Yield what is worth knowing, but changes no answer."""
+    if clients := CLIENT_KINDS.get(run.recording.info.client_kind):
+        yield f"The load came from {clients}."
+    yield refusals_note(run.recording)
+    if run.verdict and run.verdict.verdict == "pass" and "leader-steps-down" in run.verdict.checks:
+        is_limited = any(threshold.metric == "dual-leader-time" for threshold in run.verdict.thresholds)
+        if overlaps_of(run.recording) and not is_limited:  # Only its owner knows whether that does harm.
+            yield "Two nodes claimed to lead for a while. To forbid that, set a threshold on dual-leader-time."
+
+
+def is_fixed(run: StoredRun) -> bool:
+    """Return whether the file expects checks to fail, and all of them have passed."""
+    verdict = run.verdict
+    if verdict is None or verdict.expected != "fail" or verdict.as_expected or verdict.verdict == "unknown":
+        return False
+    has_doubts = bool(verdict.reasons) or any(check.result != "pass" for check in verdict.checks.values())
+    return bool(verdict.checks) and not has_doubts
+
+
+def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterator[str]:
+    """Say that the experiment expects a failure which did not happen.
+
+    `not_failed` has the checks that must fail, but passed or stayed unknown. An unknown check is mentioned only if the
+    run failed for another reason. Otherwise the reasons for the unknown verdict explain it.
+    """
+    passed = [name for name in not_failed if verdict.checks[name].result == "pass"]
+    if verdict.expected == "fail" and (passed or verdict.verdict == "pass"):
+        subject = ", ".join(passed) or "A check"
+        yield f"{subject} should have failed, but did not."
+    elif verdict.verdict == "fail" and not_failed:
+        name = not_failed[0]
+        yield f"{name} should have failed too: {verdict.checks[name].why}"
+
+
+def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    expected = ", ".join(run.experiment.expect.violates) or "a check"
+    passed = f"All {len(verdict.checks)} checks" if len(verdict.checks) > 1 else "The check"
+    yield f"{passed} passed, although the file expects {expected} to fail. So the exit code is 1."
+    if unmet := [threshold for threshold in verdict.thresholds if threshold.result == "fail"]:
+        yield " ".join(_unmet_threshold(run, threshold) for threshold in unmet[:MAX_REASONS])
+    yield "If the bug is fixed, remove `verdict` and `violates` from [expect], and any threshold that demands harm."
+
+
+def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
+    reasons = verdict.reasons or [verdict.why]
+    yield from reasons[:MAX_REASONS]
+    more = len(reasons) - MAX_REASONS
+    if more > 0:
+        yield f"{more} more {plural(more, 'reason')} in verdict.json."
+
+
+def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> Iterator[str]:
+    """Explain the first failed check or threshold, and name the others."""
+    unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
+    if failed:
+        check = verdict.checks[failed[0]]
+        if loss := loss_sentence(run, check):
+            yield loss
+        is_other_fault = run.recording.info.has_real_programs and fault_to_blame(run, check) != blamed_fault(
+            check, run.recording
+        )
+        yield f"{'Apart from that, ' if loss and is_other_fault else ''}{failed[0]}: {check.why}"
+    elif unmet:
+        yield _unmet_threshold(run, unmet[0])
+        yield from (evidence.text for evidence in unmet[0].evidence)
+    else:
+        yield verdict.why
+    names = [*failed, *(f"threshold {threshold.metric}" for threshold in unmet)]
+    if others := dict.fromkeys(names[1:]):
+        yield f"Also failed: {', '.join(others)}"
+
+
+def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
+    unit = unit_of(run, threshold.metric)
+    value = join_nonempty(
+        " ",
+        format_measured(threshold, unit, at_least="at least") or "no value",
+        time_share_words(run, threshold.metric),
+    )
+    allowed = format_bounds(threshold.min, threshold.max, unit)
+    return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."

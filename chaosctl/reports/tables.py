@@ -1,0 +1,265 @@
+"""The content of a report below its verdict: checks, thresholds, metrics by phase, and problems.
+
+    metrics                      before   faults    after       all
+    availability in 0.5 s         100 %     71 %    100 %    87.8 %
+    operations, ok                   88       71      150       309
+    operations, failed                0       29        0        29
+
+The metrics table has a column per phase: before, during and after the faults, and the whole run. It has a row per
+slice. A slice is the part of a metric for one side of a partition, one region, or one `type`, such as failures. A
+value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
+is 0 in every phase: a note below the table names such metrics.
+
+All text is free of control characters, but not yet escaped for HTML or Markdown.
+"""
+
+from typing import NamedTuple, get_args
+
+import msgspec
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.event_types.runner import LimitReached, Problem
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.metrics.demand import Result, demand_of
+from chaosctl.reports.formatting import (
+    CLOSED_LOOP_NOTE,
+    OF_CLIENT_TIME,
+    SLICE_LABELS,
+    format_bounds,
+    format_measured,
+    format_metric,
+    join_nonempty,
+    region_label,
+    time_text,
+    with_deadline,
+)
+from chaosctl.support.text import printable
+
+PHASE_COLUMNS = ("before", "faults", "after", "all")
+
+MAX_METRICS = 10
+"""The number of metrics in a report without `--all`."""
+
+DEFAULT_METRICS = (
+    "downtime",
+    "lost-writes",
+    "stale-reads",
+    "takeover-time",
+    "recovery-time",
+    "decision-latency",
+    "latency-p50",
+    "latency-p95",
+    "throughput",
+)
+"""Shown by default, after the metrics that the experiment names."""
+
+REGIONAL_METRICS = ("availability", "latency-p50", "latency-p95", "latency-p99")
+"""These have a row for each region even without `--all`."""
+
+
+class ResultLine(msgspec.Struct, frozen=True):
+    """The result of one check or threshold. `result` is pass, fail or unknown."""
+
+    result: str
+    name: str
+    text: str
+
+
+class MetricTable(NamedTuple):
+    """Metrics with one column per phase."""
+
+    phases: tuple[str, ...]
+    rows: list[tuple[str, ...]]
+    """The name of a slice, and its value in each phase. A phase without a sample has ""."""
+    notes: list[str]
+    """Sentences to print below the table."""
+
+
+# Checks and thresholds.
+
+
+def check_lines(run: StoredRun) -> list[ResultLine]:
+    """Return the result of each check, the worst first."""
+    results = run.verdict.checks if run.verdict is not None else {}
+    lines = [ResultLine(check.result, printable(name), printable(check.why)) for name, check in results.items()]
+    return sorted(lines, key=lambda line: {"fail": 0, "unknown": 1}.get(line.result, 2))
+
+
+def threshold_lines(run: StoredRun) -> list[ResultLine]:
+    """Return each threshold with its measured value, in the order of the experiment file."""
+    results = run.verdict.thresholds if run.verdict is not None else []
+    return [ResultLine(one.result, threshold_name(one), _threshold_text(run, one)) for one in results]
+
+
+def threshold_name(threshold: ThresholdResult) -> str:
+    """Return "availability", or with a scope "availability (faults, minority, write)"."""
+    metric = join_nonempty(" ", threshold.metric, threshold.type)
+    phase = "" if threshold.phase == "all" else threshold.phase
+    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.fault, threshold.f)
+    return printable(f"{metric} ({scope})" if scope else metric)
+
+
+def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
+    unit = unit_of(run, threshold.metric)
+    required = f"threshold: {format_bounds(threshold.min, threshold.max, unit)}"
+    if threshold.value is None:
+        return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
+    value = join_nonempty(" ", format_measured(threshold, unit), time_share_words(run, threshold.metric))
+    basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
+    explanation = " ".join(evidence.text for evidence in threshold.evidence)
+    return printable(join_nonempty(". ", f"{value}, {required} ({basis})", explanation))
+
+
+# The metrics table.
+
+
+def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
+    """Return the phases and rows of the metrics table: the main metrics, or with `show_all` all, also by side.
+
+    Values per node and per operation are only in `--json --all`. A run without faults has a single phase.
+    """
+    has_faults = any(row.phase == "applied" for row in run.recording.faults)
+    phases = PHASE_COLUMNS if has_faults else ("all",)
+    metrics = run.metrics or RunMetrics()
+    rows: list[tuple[str, ...]] = []
+    zeros: list[str] = []
+    names = _metrics_in_registry_order(metrics) if show_all else _main_metrics(run)
+    for name in names:
+        metric = metrics[name]
+        for part, by_phase in _slices_of(metric):
+            is_main_slice = not (part.side or part.fault) and (not part.region or name in REGIONAL_METRICS)
+            if not (is_main_slice or show_all):
+                continue
+            label = _row_name(run, name, part)
+            cells = [format_measured(by_phase.get(phase), metric.unit) for phase in phases]
+            if set(cells) - {"", format_metric(0, metric.unit)} or (part.region and name == "availability"):
+                rows.append((label, *cells))
+            elif any(cells) and name != "operations":
+                zeros.append(label)
+
+    notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
+    if "availability" in metrics and (ready_ns := demand_of(run.recording).startup_end_ns):
+        notes.append(f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability.")
+    if run.recording.info.grace and "operations" in names:
+        notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
+    if time_share_words(run, "availability") and "availability" in metrics:
+        notes.append(CLOSED_LOOP_NOTE)
+    return MetricTable(phases, rows, notes)
+
+
+def metrics_title(run: StoredRun) -> str:
+    """Return the title of the table. It warns if a busy machine disturbed the timing of the run."""
+    return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
+
+
+def _main_metrics(run: StoredRun) -> list[str]:
+    """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
+    metrics = run.metrics or RunMetrics()
+    by_importance = ["availability"]
+    if run.verdict is not None:
+        by_importance += [threshold.metric for threshold in run.verdict.thresholds]
+    by_importance += [*run.experiment.highlight, *DEFAULT_METRICS, *_metrics_in_registry_order(metrics)]
+
+    available = [name for name in dict.fromkeys(by_importance) if name in metrics]
+    return available[:MAX_METRICS]
+
+
+class _Slice(NamedTuple):
+    side: str
+    region: str
+    fault: str
+    type: str
+
+
+def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
+    """Return each slice with its values by phase. Sort by side, and then results from ok to indeterminate."""
+    slices: dict[_Slice, dict[str, MeasuredValue]] = {}
+    for value in metric.values:
+        if not value.f and not value.node:
+            slices.setdefault(_Slice(value.side, value.region, value.fault, value.type), {})[value.phase] = value
+    ranks = {result: rank for rank, result in enumerate(get_args(Result))}
+    ordered = sorted(slices, key=lambda part: (part.side, part.region, ranks.get(part.type, len(ranks))))
+    return [(part, slices[part]) for part in ordered]
+
+
+def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
+    built_in = [name for name in METRICS if name in measured]
+    user_defined = sorted(name for name in measured if name not in METRICS)
+    return built_in + user_defined
+
+
+def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
+    """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
+    label = with_deadline(metric, {run.recording.info.timeout})
+    words = (part.type, part.side, region_label(part.region), part.fault and f"fault {part.fault}")
+    return printable(", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)]))
+
+
+# Problems.
+
+
+def problem_lines(run: StoredRun) -> list[str]:
+    """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
+    lines = [printable(note) for note in run.recording.notes if run.verdict]  # Otherwise they are its reasons.
+    for fault in run.recording.faults:
+        if fault.phase == "never":
+            lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
+        elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
+            # A stepwise run has its own list of faults that were not tried.
+            lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
+    by_node = run.metadata.get("problems") or {}
+    if isinstance(by_node, dict):
+        lines += [printable(f"{node}: {_problem_counts(counts)}") for node, counts in by_node.items()]
+    return lines + [printable(text) for text in _first_of_each_problem(run)]
+
+
+def _problem_counts(counts: object) -> str:
+    """Format a node's problems from run.json, which is untrusted and may have any shape."""
+    if not isinstance(counts, dict):
+        return str(counts)
+    return ", ".join(f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in counts.items())
+
+
+def _first_of_each_problem(run: StoredRun) -> list[str]:
+    """Return, for each node and problem, when it was first seen, with the reason and the line."""
+    first_occurrences: dict[tuple[str, str], str] = {}
+    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already states that one.
+    for problem in events_of(run.recording, *kinds):
+        if details := [detail for detail in (problem.why, problem.line) if detail]:
+            text = ": ".join([problem.name, *details])
+            line = f"{problem.node} at {time_text(problem.time)}: {text}"
+            first_occurrences.setdefault((problem.node, problem.name), line)
+    return list(first_occurrences.values())
+
+
+# Looking up metrics. A run that did not finish has none, and a report must still be possible.
+
+
+def overall_value(
+    run: StoredRun, metric: str, phase: str = "all", side: str = "", region: str = ""
+) -> MeasuredValue | None:
+    """Return a metric's value over all nodes and operations, or None if it has no sample.
+
+    By default it covers the whole run and all clients. `side` and `region` select some of the clients.
+    """
+    if not run.metrics:
+        return None
+    outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
+    measured = run.metrics.find(metric, phase=phase, side=side, region=region, type=outcome)
+    return None if measured is None or measured.value is None else measured
+
+
+def unit_of(run: StoredRun, metric: str) -> str:
+    """Return the unit of a metric, or "" if the run did not measure it."""
+    measured = run.metrics.get(metric) if run.metrics else None
+    return measured.unit if measured is not None else ""
+
+
+def time_share_words(run: StoredRun, metric: str) -> str:
+    """Return the words to put after a share that a reader would otherwise take for one of operations, or ""."""
+    return OF_CLIENT_TIME if metric == "availability" and run.recording.info.is_closed_loop else ""
