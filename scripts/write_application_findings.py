@@ -97,10 +97,9 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
         print(result.stderr.strip(), file=sys.stderr)
         return "error", []
     report: dict[str, Any] = json.loads(result.stdout)
-    summary = report if "findings" in report else report["verdict"]
-    print(f"{summary['verdict']}: {summary['why']}", file=sys.stderr)
+    print(f"{report['verdict']}: {report['why']}", file=sys.stderr)
     details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]
-    return summary["verdict"], [*details, summary["why"]]
+    return report["verdict"], [*details, report["why"]]
 
 
 def _sentences(finding: dict[str, Any]) -> list[str]:

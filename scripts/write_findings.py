@@ -127,7 +127,7 @@ def repeat(name: str, finding: Finding) -> list[str] | None:
 def _run(name: str) -> dict[str, Any] | None:
     """Run an experiment and print its verdict. Return the JSON report, or None if the verdict was unexpected."""
     print(f"{name} ...", end=" ", file=sys.stderr, flush=True)
-    command = [sys.executable, "-m", "chaosctl", "run", "--json", name]
+    command = [sys.executable, "-m", "chaosctl", "run", "--json", "--all", name]
     result = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     report: dict[str, Any] = json.loads(result.stdout) if result.stdout else {}
     print(report["verdict"]["why"] if report else result.stderr.strip(), file=sys.stderr)

@@ -26,6 +26,9 @@ from chaosctl.support.text import printable
 
 MAX_PHRASES = 2
 
+OF_LIVENESS = ("answers", "leader-replaced")
+"""Like the checks of `Rank.PROGRESS`, these say nothing about data."""
+
 HARMS_OF_WORKLOAD = {
     "{assets} lost or created": ("conservation",),
     "transaction half done": ("atomic-commit", "eventual-atomicity"),
@@ -58,8 +61,9 @@ OTHER_HARMS = {
 def consistency_row(run: StoredRun) -> Row:
     """Return the harm that the run has found, or else the harm that it has ruled out."""
     checks = run.verdict.checks if run.verdict else {}
-    of_safety = {name: check for name, check in checks.items() if check.rank is not Rank.PROGRESS}
-    of_safety.pop("leader-replaced", None)  # The downtime shows a missed takeover.
+    of_safety = {
+        name: check for name, check in checks.items() if check.rank is not Rank.PROGRESS and name not in OF_LIVENESS
+    }
     result = Verdict.worst([check.result for check in of_safety.values()])
     findings = [*_checked(run, HARMS_OF_WORKLOAD), *_counted(run), *_checked(run, OTHER_HARMS)]
     harms = [text for text, is_harm in findings if is_harm]
@@ -82,7 +86,7 @@ def consistency_row(run: StoredRun) -> Row:
         note = f"{failed_count} of {total} failed"
     else:
         note = f"{total} passed" if passed_count == len(checks) else f"{passed_count} of {total} passed"
-    value = ", ".join([*phrases, *leaders]) or "no data checked"
+    value = ", ".join([*phrases, *leaders]) or ("no violation" if of_safety else "not checked")
     return Row("consistency", printable(value), note if checks else "", "" if result is Verdict.PASS else result)
 
 

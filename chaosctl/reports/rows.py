@@ -85,7 +85,13 @@ def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
     )
 
 
-def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, notes: Sequence[str] = ()) -> Row:
+def row_of(
+    run: StoredRun,
+    name: str,
+    measured: MeasuredValue | ThresholdResult,
+    notes: Sequence[str] = (),
+    label: str = "threshold",
+) -> Row:
     """Return the row of a value with all that limits its meaning, and with its threshold if it has one."""
     unit = unit_of(run, name)
     overall = overall_value(run, name)
@@ -100,7 +106,7 @@ def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult,
     result = ""
     if isinstance(measured, ThresholdResult):
         result = measured.result
-        notes += [f"threshold: {format_bounds(measured.min, measured.max, unit)}", measured.unanswered]
+        notes += [f"{label}: {format_bounds(measured.min, measured.max, unit)}", measured.unanswered]
     return Row(printable(name), printable(value), printable(join_nonempty("; ", *notes)), result)
 
 
@@ -128,13 +134,15 @@ def _availability(run: StoredRun, threshold: ThresholdResult | None) -> Iterator
         f"default rate {info.default_rate:g}/s" if info.default_rate else "",
         costly_default(run),
     ]
-    row = row_of(run, "availability", threshold or measured, notes)
     if threshold and (_slice(threshold) or threshold.phase != measured.phase):
-        whole = " overall" * (threshold.phase == "all" and not _slice(threshold))
-        yield row._replace(
-            value=f"{row_of(run, row.name, measured).value}, within {info.timeout:g} s; {row.value}{whole}"
+        first, row = (
+            row_of(run, "availability", measured),
+            row_of(run, "availability", threshold, notes, "its threshold"),
         )
+        whole = " overall" * (threshold.phase == "all" and not _slice(threshold))
+        yield row._replace(value=f"{first.value}, within {info.timeout:g} s; {row.value}{whole}")
     else:
+        row = row_of(run, "availability", threshold or measured, notes)
         yield row._replace(value=f"{row.value}, within {info.timeout:g} s")
 
 

@@ -46,7 +46,8 @@ def costly_default(run: StoredRun) -> str:
     for main, *_ in reasons_by_phase(run).values():
         is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.is_closed_loop
         if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
-            return f"{main.operations} hit the default {printable(main.option)}, {_duration(main.option_seconds or main.seconds or 0)}"
+            length = _duration(main.option_seconds or main.seconds or 0)
+            return f"{main.operations} hit the default {printable(main.option)}, {length}"
     return ""
 
 

@@ -1,6 +1,6 @@
 """Run the two experiments of this folder, and print a short summary of what happened to the money.
 
-`make demo` calls it. It uses what every program can use: `chaosctl run --json`, and the history in the run's folder.
+`make demo` calls it. It uses what every program can use: `chaosctl run --json --all`, and the run's history.
 Its own arguments, such as `--simulate`, go to that command.
 """
 
@@ -48,7 +48,7 @@ def main() -> int:
 
 def run(name: str) -> dict:
     """Return the report of one run, or exit if the run produced none."""
-    command = [CHAOSCTL, "run", "--json", *sys.argv[1:], HERE / name]
+    command = [CHAOSCTL, "run", "--json", "--all", *sys.argv[1:], HERE / name]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if not done.stdout:
         sys.exit(done.returncode)

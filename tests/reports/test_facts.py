@@ -335,7 +335,7 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
     assert "1000 50 % of operations are served until 2.000 s" in lines_of(run)
-    assert summary_of(run).metrics[1].note.startswith("of the clients' time")
+    assert summary_of(run).metrics[0].value.startswith("10 % of the clients' time")
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):

@@ -53,7 +53,7 @@ def history(builder, text):
 
 
 def reasons(run):
-    return " ".join(summary_of(run).reasons)
+    return " ".join(summary_of(run).reasons + summary_of(run).doubts)
 
 
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
@@ -70,11 +70,12 @@ def with_faults(builder, **crash_keys):
 
 def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
-    story = summary_of(run)
-    assert story.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
-    assert story.reasons[1].endswith("The damage appeared after split.")
-    assert story.metrics[0].name == "lost-writes"
-    assert '<div class="harm">\n    <dt>lost-writes</dt>' in page.render(run)
+    summary = summary_of(run)
+    assert summary.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
+    assert summary.reasons[1].endswith("The damage appeared after split.")
+    assert "1 acknowledged write lost" in summary.consistency.value
+    assert summary.fault.value.startswith("split: ")
+    assert summary.consistency.value in page.render(run)
 
 
 @pytest.mark.parametrize(("written_ms", "sentence"), [(FINAL_MS - 100, None), (5000, "write is lost on n2.")])
@@ -83,13 +84,13 @@ def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, wri
     assert (sentence in reasons(run)) if sentence else ("lost" not in reasons(run))
 
 
-def test_a_message_that_came_twice_is_the_first_metric(judged):
+def test_a_message_that_came_twice_is_the_first_answer(judged):
     builder = service("queue").call(100, 5, f="enqueue", value=1)
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:
         builder.call(at_ms, 5, f="dequeue", value=value)
-    story = summary_of(judged(builder))
-    assert story.metrics[0][:2] == ("doubled", "1")
-    assert 'promise = "at-least-once"' in story.reasons[-1]
+    summary = summary_of(judged(builder))
+    assert summary.consistency.value.startswith("1 message doubled")
+    assert 'promise = "at-least-once"' in summary.reasons[-1]
 
 
 @pytest.mark.parametrize(
@@ -143,8 +144,7 @@ def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, a
     assert [word for word in ("no-durability", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
 
 
-def test_the_blamed_step_stays_in_a_table_that_is_cut(judged, monkeypatch):
-    monkeypatch.setattr(screen, "diagram_of", lambda _run: None)  # It would take the table's room.
+def test_the_first_screen_names_the_blamed_one_of_many_steps(judged):
     builder = service("g-counter", is_stepwise=True).call(100, 5, f="add", value=1).call(2300, 5, value=0)
     for number in range(1, 30):
         builder.fault(1000 * number, 1000 * number + 200, "pause", name=f"pause-{number}", targets=["n1"])
@@ -152,8 +152,8 @@ def test_the_blamed_step_stays_in_a_table_that_is_cut(judged, monkeypatch):
     run = judged(builder.call(FINAL_MS, 5, value=1, final=True))
     output = io.StringIO()
     screen.render(run, Console(file=output, width=100))
-    assert "pause-2  " in output.getvalue()
-    assert "pause-20  " not in output.getvalue()
+    assert "pause-2: n1 is paused" in output.getvalue()
+    assert "pause-20" not in output.getvalue()
 
 
 @pytest.mark.parametrize(
@@ -184,5 +184,27 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
         builder.event(10_300, node, "exited", "runner", status=2, expected=False, was_starting=True, incarnation=10)
     run = judged(builder, "progress")
     assert "n2 exited too. The last fault was crash-10." in reasons(run)
-    assert summary_of(run).blamed_step == "crash-10"
+    assert summary_of(run).fault.value.startswith("crash-10: ")
     assert "8 earlier faults" in page.render(run)
+
+
+@pytest.mark.parametrize(
+    ("kind", "row", "is_advised"),
+    [
+        (
+            "partition",
+            {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]},
+            True,
+        ),
+        ("partition", {"cuts": [["n1", "n2"], ["n2", "n1"]], "keys": {"shape": "link"}}, False),
+        ("disk", {"keys": {"mode": "slow", "sync": "1h"}}, False),
+    ],
+    ids=["isolated", "one link cut", "stalled disk"],
+)
+def test_only_an_isolated_leader_may_be_called_stale(judged, kind, row, is_advised):
+    builder = RunBuilder(pattern="", subject_kind="service", workload="none", recovery_timeout_ns=1000 * MS)
+    builder.event(0, "n1", "became_leader", term=1).fault(1000, 6000, kind, targets=["n1"], **row)
+    builder.event(1500, "n2", "became_leader", term=2).event(6100, "n1", "stepped_down", term=1)
+    run = judged(builder, "leader-steps-down")
+    assert run.verdict.checks["leader-steps-down"].result == "fail"
+    assert ("stale-leader" in reasons(run)) == is_advised

@@ -12,7 +12,7 @@ from chaosctl.patterns import PATTERNS
 from chaosctl.reports.ci import document, markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
-from chaosctl.reports.unserved import main_reason, unserved_tables
+from chaosctl.reports.unserved import costly_default, unserved_tables
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.workload import Invocation
 from tests.analysis.metrics.run_builder import RunBuilder
@@ -77,6 +77,10 @@ def failing(builder: RunBuilder, *texts: str, took_ms: float = 1, **fields) -> R
     return builder
 
 
+def main_reason(run) -> str:
+    return unserved_tables(run)[0].rows[0][2]
+
+
 def printed(render, run) -> str:
     output = io.StringIO()
     render(run, Console(file=output, width=200))
@@ -107,20 +111,21 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
     counts = [reason["operations"] for reason in document.as_json(run)["unserved"]["all"]]
-    sentence = f"{counts[0]} of {sum(counts)} gave up after `request_timeout`, 900 ms, a default."
+    sentence = f"{counts[0]} hit the default request_timeout, 900 ms"
     reports = [printed(full.render, run), markdown.render(run).replace("\\", ""), page.render(run)]
-    assert all(sentence in report for report in [printed(screen.render, run), *reports])
+    assert all(sentence in " ".join(report.split()) for report in [printed(screen.render, run), *reports])
     assert all("not applied in time" in report for report in reports)
 
 
 def test_a_value_from_the_file_is_no_default(simulated):
     run = simulated(SLOW_LEADER.replace("options = {", 'options = { request_timeout = "350ms",'))
-    assert main_reason(run).text.endswith("gave up after `request_timeout`, 350 ms.")
+    assert main_reason(run).startswith("gave up after `request_timeout`, 350 ms:")
+    assert not costly_default(run)
 
 
 def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(simulated):
     """A round trip of 60 ms makes the default of 50 ms three times as long."""
-    assert main_reason(simulated(CONTENDED)).text.endswith("gave up after `lock_timeout`, 150 ms, a default.")
+    assert costly_default(simulated(CONTENDED)).endswith("hit the default lock_timeout, 150 ms")
 
 
 @pytest.mark.parametrize(
@@ -133,7 +138,7 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
 )
 def test_a_wait_that_differs_from_its_option_is_told(store, timer, words):
     run = store(failing(RunBuilder(options={"retry": 0.1}), "silent", timer=timer))
-    assert main_reason(run).text == f"Unserved: 1 of 1 gave up after {words}."
+    assert main_reason(run).startswith(f"gave up after {words}")
 
 
 def test_each_ending_has_its_reason(store):
@@ -155,7 +160,7 @@ def test_without_a_rate_one_hang_outweighs_quick_refusals(store):
     """The hang spans the start of a fault, where availability splits it in two."""
     builder = failing(RunBuilder(is_closed_loop=True), *["no"] * 10, took_ms=25).fault(1000, 1200)
     run = store(builder.call(500, 1000, "info:net-timeout"))
-    assert main_reason(run).text.startswith("Unserved: 1 of 11, with 80.0 % of the lost time, got no answer within")
+    assert main_reason(run).startswith("got no answer within")
     shares = [reason.share for reason in unserved_reasons(run.recording, "all")]
     assert sum(shares) == pytest.approx(1 - run.metrics.find("availability").value)
 
@@ -170,17 +175,17 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
     run = store(failing(RunBuilder(pattern=""), *texts, timer=Timer("forged", 1)))
     reasons = unserved_reasons(run.recording, "all")
     assert [reason.operations for reason in reasons] == [52 - 2 * MAX_DISTINCT_ERRORS] + [2] * MAX_DISTINCT_ERRORS
-    assert len(main_reason(run).text) < 160
+    assert len(main_reason(run)) < 500
     assert "\x1b" not in printed(full.render, run)
     assert "[2J<script>" not in page.render(run)
 
 
 def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
-    builder = failing(RunBuilder(), "no")
+    builder = failing(RunBuilder(options={"retry": 0.1}, default_times=("retry",)), "no", timer=Timer("retry", 0.1))
     for at_ms in range(300):
         builder.call(at_ms, 1)
     run = store(builder)
-    assert main_reason(run) is None
+    assert not costly_default(run)
     assert unserved_tables(run)
 
 

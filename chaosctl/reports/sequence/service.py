@@ -55,10 +55,10 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
 
 
 def _first_loss(recording: Recording, lost: frozenset[int]) -> tuple[Call, Call] | None:
-    """Return the first of these writes, and the read that showed its loss."""
+    """Return the write whose loss was seen first, which is the one that a report blames, and the read that saw it."""
     reads = first_seen_lost(visibility_of(recording))
     pairs = [(write.call, read.call) for write, read in reads.items() if write.call.invoked.index in lost]
-    return min(pairs, key=lambda pair: pair[0].ended_ns, default=None)
+    return min(pairs, key=lambda pair: (pair[1].ended_ns, pair[0].ended_ns), default=None)
 
 
 def _loss_evidence(recording: Recording, write: Call, read: Call) -> Evidence:

@@ -45,7 +45,7 @@ def test_annotations_point_at_unmet_lines(store):
         "error file=a%2Cb.toml,line=2,title=election-safety",
     ]
     # Percent signs are escaped: GitHub unescapes them.
-    assert "94.99 %25, threshold: at least 95 %25" in annotations[0]
+    assert "94 %25, threshold: at least 95 %25" in annotations[0]
 
 
 def test_expected_verdict_has_no_annotations(store):

@@ -14,7 +14,7 @@ from tests.reports.samples import failed_run
 
 
 def render_and_parse(run):
-    return ET.fromstring(junit.render(run))  # noqa: S314 - our own document.
+    return ET.fromstring(junit.render([run], {}))  # noqa: S314 - our own document.
 
 
 def results_by_case(run):
@@ -65,11 +65,11 @@ def test_unknown_verdict_is_an_error(store, verdict):
     assert results_by_case(store(RunBuilder(), verdict))["verdict"] == ["error"]
 
 
-def test_xml_is_saved_in_the_run_folder(store, capsys):
+def test_xml_is_saved_in_the_named_file(store, capsys):
     run = store(*failed_run())
-    report([str(run.folder)], as_junit=True)
+    report([str(run.folder)], junit=run.folder / "junit.xml")
     assert capsys.readouterr().out.strip() == str(run.folder / "junit.xml")
-    assert (run.folder / "junit.xml").read_text() == junit.render(run)
+    assert (run.folder / "junit.xml").read_text() == junit.render([run], {})
 
 
 def test_interrupted_run_is_an_error(store):

@@ -15,6 +15,7 @@ from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.reports.terminal.test_screen import first_screen
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -74,12 +75,12 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
     assert not texts(browser, ".later")
 
 
-def test_tiles_name_their_phase_and_side(open_page, simulated):
-    browser = open_page(simulated("split-brain/two-three-refuses"))
-    majority, minority, _downtime, overall, *_ = browser.find_elements(By.CSS_SELECTOR, ".highlights > div")
-    assert "majority side" in majority.text
-    assert minority.text.splitlines() == ["availability, minority side", "0 %", "of operations, during faults"]
-    assert "of operations, whole run" in overall.text
+def test_the_page_opens_with_the_answers_of_the_terminal(open_page, simulated):
+    run = simulated("split-brain/two-three-refuses")
+    consistency, downtime = open_page(run).find_elements(By.CSS_SELECTOR, ".highlights > .answer .value")
+    assert consistency.text == "no write lost, no stale read"
+    assert "for the majority" in downtime.text
+    assert downtime.text in first_screen(run)
 
 
 def test_play_steps_through_every_row_until_it_is_paused(open_page, simulated):

@@ -37,21 +37,25 @@ def test_verdict_comes_first(open_page, store):
     browser = open_page(store(*failed_run()))
     lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
     assert "FAIL" in lines[0]
-    assert lines[1] == "election-safety: two leaders in term 1"
+    assert lines[2] == "✗ consistency"
+    assert "election-safety: two leaders in term 1" in lines
     (next_step,) = (line for line in lines if line.startswith("Next: "))
     assert "chaosctl report --transcript" in next_step, "the page itself is open already"
 
 
 def test_missed_threshold_is_listed_with_its_value(open_page, store):
     row = open_page(store(*failed_run())).find_element(By.XPATH, "//section[h2='Thresholds']//tr")
-    assert row.text.startswith("✗ fail availability (faults) 94.99 %, threshold: at least 95 %")
+    assert row.text.startswith("✗ fail availability (faults) 94 %, threshold: at least 95 %")
 
 
-def test_only_the_value_that_missed_its_threshold_has_a_red_tile(open_page, store):
+def test_only_what_has_failed_has_a_red_tile(open_page, store):
     tiles = open_page(store(*failed_run())).find_elements(By.CSS_SELECTOR, ".highlights > div")
     colours = [Color.from_string(tile.value_of_css_property("background-color")) for tile in tiles]
-    (red,) = (tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15)
-    assert all(words in red for words in ("94.9 %", "threshold missed", "during faults", "at least 95 %"))
+    consistency, red = (
+        tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15
+    )
+    assert "two leaders" in consistency
+    assert all(words in red for words in ("94 %", "✗", "during faults", "at least 95 %"))
 
 
 def test_rafts_table_of_states_fits_1280_pixels(open_page, simulated):
@@ -194,6 +198,6 @@ def test_narrow_screen_stays_readable(open_page, store):
 
 def test_page_is_saved_in_the_run_folder(store, capsys):
     run = store(*failed_run())
-    report([str(run.folder)], as_html=True, as_junit=True)
-    assert capsys.readouterr().out.split() == [str(run.folder / name) for name in ("report.html", "junit.xml")]
+    report([str(run.folder)], as_html=True)
+    assert capsys.readouterr().out.split() == [str(run.folder / "report.html")]
     assert (run.folder / "report.html").read_text().startswith("<!doctype html>")

@@ -29,7 +29,7 @@ def experiment(name, more=""):
 
 def index():
     """Return the markup of each entry."""
-    return re.findall(r"(?s)<article.*?</article>", (RESULTS / "index.html").read_text(encoding="utf-8"))
+    return re.findall(r'(?s)<tr class="entry.*?</tr>', (RESULTS / "index.html").read_text(encoding="utf-8"))
 
 
 def words(markup):
@@ -50,7 +50,7 @@ def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
     z, a = index()
     assert words(z).startswith("✗ FAIL z (expected pass)")
     assert words(a).startswith("✓ PASS a (as expected)")
-    assert re.search(r"availability 100 % of operations, whole run newest of 2 runs latency-p99 [\d.]+ ms", words(z))
+    assert re.search(r"no two values chosen \d+ checks passed .* 100 %, within", words(z))
     assert re.findall(r'class="sample( worse)?"', z) == ["", " worse"] * 2
     assert "<title>fail: z" in linked_page(z), "the last command did not run it"
     assert "<title>pass: a" in linked_page(a)
@@ -71,18 +71,18 @@ def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
         "exploration",
         "sweep",
     ]
-    assert all("availability 100 %" in words(entry) for entry in others)
+    assert all("100 % of operations" in words(entry) for entry in others)
 
 
 def test_lower_bounds_and_missing_values_do_not_look_exact():
     chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
     file = RESULTS / "a/latest/metrics.json"
     measured = {"unit": "s", "values": [{"value": 2, "extra": {"at_least": True}}]}
-    file.write_text(json.dumps({"latency-p99": measured}))
+    file.write_text(json.dumps({"downtime": measured}))
     chaosctl("report", "--html")
 
     (entry,) = index()
-    assert words(entry).endswith("availability not measured 1 run latency-p99 >= 2 s whole run 1 run")
+    assert words(entry).endswith("checks passed >= 2 s")
     assert "<circle" not in entry
 
 

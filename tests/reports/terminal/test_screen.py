@@ -1,43 +1,64 @@
-"""`chaosctl run` fits a terminal of 80 by 24, and its commands can be copied."""
+"""The first screen of `chaosctl run` has one shape, and a folder reads like pytest."""
 
 import io
-import math
+import json
+import re
 import shlex
+import xml.etree.ElementTree as ET
+from pathlib import Path
 
+import jsonschema
 import pytest
 from rich.console import Console
-from rich.text import Text
+from typer.testing import CliRunner
 
+from chaosctl.cli import run as run_command
+from chaosctl.cli.app import app
 from chaosctl.reports.terminal import screen
 from tests.reports.samples import failed_run
 from tests.reports.test_request_flow import FAILED_VERDICT, add_payment, paid_twice
-from tests.runner.whole_program import Program
 
-TERMINAL_COLUMNS = 80
-TERMINAL_ROWS = 24
+CRASH = """
+duration = "1s"
+seed = 1
+system = { pattern = "raft" }
+workload = { rate = 50 }
+faults = [{ kind = "crash", target = "leader", at = "500ms", restart_after = "300ms" }]
+"""
+STRICT = 'expect.thresholds = [{ metric = "takeover-time", max = "1ms" }, { metric = "availability", min = "50%" }]'
+SCHEMA = Path(__file__).parents[3] / "schemas" / "summary.schema.json"
 
 
-def count_rows(text):
-    """Return how many rows a text and the next prompt take."""
-    return 1 + sum(math.ceil(len(line) / TERMINAL_COLUMNS) or 1 for line in text.splitlines())
-
-
-def render_on_one_screen(subject, render=screen.render):
-    """Render a run or a summary, assert that it fits the screen, and return its text."""
+def first_screen(run):
     file = io.StringIO()
-    render(subject, Console(file=file, width=TERMINAL_COLUMNS))
-    assert count_rows(file.getvalue()) <= TERMINAL_ROWS
+    screen.render(run, Console(file=file, width=100))
     return file.getvalue()
 
 
+@pytest.fixture
+def run_folder():
+    """Write three experiments, of which the second fails. Return a function that runs them with some options."""
+    Path("chaos").mkdir()
+    for name, more in (("first", ""), ("strict", STRICT), ("third", 'name = "last"')):
+        Path(f"chaos/{name}.toml").write_text(CRASH + more)
+    return lambda *options: CliRunner().invoke(app, ["run", "--simulate", "chaos", *options], env={"COLUMNS": "100"})
+
+
+def problems_by_suite(file):
+    suites = ET.parse(file).getroot()  # noqa: S314 - our own document.
+    return {suite.get("name"): (int(suite.get("failures")), int(suite.get("errors"))) for suite in suites}
+
+
 @pytest.mark.parametrize("word", ["pass", "fail", "unknown"])
-def test_verdict_and_next_command_survive_any_amount_of_text(store, word):
+def test_no_amount_of_text_displaces_the_answers_or_the_next_command(store, word):
     builder, verdict = failed_run()
     verdict |= {"verdict": word, "reasons": ["So much went wrong. " * 18 + "Raise the timeout."] * 9}
 
-    text = render_on_one_screen(store(builder, verdict, problems={f"n{number}": {"died": 1} for number in range(50)}))
+    text = first_screen(store(builder, verdict, problems={f"n{number}": {"died": 1} for number in range(50)}))
 
-    assert word.upper() in text.splitlines()[0]
+    assert re.match(rf". {word.upper()} .*\n.*\n. consistency (.*\n){{1,2}}. downtime ", text)
+    assert ("\n  fault " in text) == (word == "fail")
+    assert "48 more problems" in text
     assert text.splitlines()[-1].startswith("  Next: chaosctl report ")
     assert ("Raise the timeout." in " ".join(text.split())) == (word == "unknown")
 
@@ -46,28 +67,60 @@ def test_long_request_keeps_the_message_that_the_fault_hit(store):
     run = paid_twice()
     for at_ms in range(200, 240):
         add_payment(run, at_ms)
-    assert "(connection reset)" in render_on_one_screen(store(run, FAILED_VERDICT))
+    text = first_screen(store(run, FAILED_VERDICT))
+    assert "(connection reset)" in text
+    assert len(text.splitlines()) < 24
 
 
-def test_summary_of_many_experiments_keeps_the_unexpected_one():
-    summaries = [screen.ExperimentSummary(Text(f"number {number}"), is_expected=number != 70) for number in range(100)]
+def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
+    result = run_folder("--junit", "out/junit.xml", "--html", "--results", "it's a folder")
+    assert result.exit_code == 1
+    assert re.match(r"✓ PASS  first  no write lost, no stale read; downtime 0\.\d\d s\n", result.stdout)
+    assert re.findall(r"(?m)^([✓✗]) ([a-z-]+) ", result.stdout) == [("✓", "availability"), ("✗", "takeover-time")]
+    assert result.stdout.endswith("3 experiments: 2 as expected, 1 not as expected.\n")
+    assert problems_by_suite("out/junit.xml") == {"first": (0, 0), "strict": (2, 0), "last": (0, 0)}
+    assert len(list(Path("it's a folder").glob("*/latest/report.html"))) == 3
+    [command] = re.findall("Next: chaosctl (.*)", result.stdout)
+    assert "strict" in CliRunner().invoke(app, shlex.split(command)).stdout
 
-    text = render_on_one_screen(summaries, screen.render_summary)
 
-    assert "number 70" in text
-    assert text.endswith("100 experiments: 99 as expected, 1 not as expected.\n")
+@pytest.mark.parametrize(
+    ("options", "names", "exit_code"),
+    [
+        (["-k", "LAST"], ["last"], 0),
+        (["-k", "third or st and not strict"], ["first", "last"], 0),
+        (["-k", "chaos"], [], 2),
+        (["-k", "(first)"], [], 2),
+        (["-x"], ["first", "strict"], 1),
+    ],
+)
+def test_k_selects_and_x_stops(run_folder, options, names, exit_code):
+    result = run_folder("--json", *options)
+    assert [json.loads(line)["experiment"] for line in result.stdout.splitlines()] == names
+    assert result.exit_code == exit_code
 
 
-@pytest.mark.thorough
-@pytest.mark.processes
-def test_several_runs_end_with_a_summary_and_next_shows_the_rest(tmp_path):
-    program = Program(tmp_path)
-    names = ["split-brain/two-three-both-serve", "paxos/no-fault"]
-    text = program.run(
-        "run", "--simulate", "--results", "it's a folder " * 6, *names, COLUMNS=str(TERMINAL_COLUMNS)
-    ).stdout
-    assert text.endswith("2 experiments: 2 as expected, 0 not as expected.\n")
-    opening, _, rest = text.partition("  Next: ")
-    command = rest.splitlines()[0]
-    assert count_rows(f"{opening}  Next: {command}") <= TERMINAL_ROWS
-    assert "evidence" in program.run(*shlex.split(command)[1:]).stdout
+def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypatch):
+    def run_until_second(plan, real=run_command.run_one, **options):
+        if plan.experiment.name != "first":
+            raise KeyboardInterrupt
+        return real(plan, **options)
+
+    monkeypatch.setattr(run_command, "run_one", run_until_second)
+    run_folder("--junit", "junit.xml")
+    assert problems_by_suite("junit.xml") == {"first": (0, 0), "chaos/strict.toml": (0, 1), "chaos/third.toml": (0, 1)}
+
+
+def test_junit_does_not_overwrite_an_experiment(run_folder):
+    assert run_folder("--junit", "chaos/first.toml").exit_code == 2
+    assert Path("chaos/first.toml").read_text() == CRASH
+
+
+def test_json_is_a_short_summary_with_plain_numbers(run_folder):
+    text = run_folder("--json", "-k", "strict").stdout
+    summary = json.loads(text)
+    jsonschema.validate(summary, json.loads(SCHEMA.read_text()))
+    assert len(text) < 5000
+    assert (summary["verdict"], [each["name"] for each in summary["missed_thresholds"]]) == ("fail", ["takeover-time"])
+    low, high = summary["bounds"]["downtime"]
+    assert 0.05 < low <= summary["metrics"]["downtime"] <= high < 0.3  # An election starts after 0.1 to 0.2 s.

@@ -8,17 +8,17 @@ from msgspec.structs import replace
 
 from chaosctl.cli.topics import TOPICS
 from chaosctl.reports.html import page
-from chaosctl.reports.outline import outline_of
-from tests.reports.terminal.test_screen import render_on_one_screen
+from chaosctl.reports.summary import summary_of
+from tests.reports.terminal.test_screen import first_screen
 
 POINTS = {
     "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],
-    "leader and workers": ["assigns a task", "crashes", "not served", "lost", "restarts"],
+    "leader and workers": [r"downtime +1\.\d+ s", "assigns a task", "crashes", "lost", "restarts"],
     "split brain": [r"n5 confirms entry (\d+)", "n5 and n4 both", r"n4 confirms entry \1 ", "heals", "discards"],
-    "no split brain": ["n3 and n5 are not served", "n5 steps down", "n4 leads", "n4 confirms"],
-    "BASE": ["soft state", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
+    "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 leads", "n4 confirms"],
+    "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
-    "TCC": ["are served", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
+    "TCC": ["served", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
     "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
     "local message table": ["writes a message", "commits", "crashes", "restarts", r"\(again\)", "the duplicate"],
     "Paxos": ["value 1 in ballot 1.n1", "refused: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],
@@ -30,11 +30,12 @@ RUNS = {topic.term: topic.command.split()[-1] for topic in TOPICS if topic.comma
 
 
 @pytest.mark.parametrize("term", RUNS)
-def test_first_screen_has_the_description_and_the_steps_of_its_topic(simulated, term):
+def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
-    text = render_on_one_screen(run)
+    text = first_screen(run)
     assert re.search(".*".join(POINTS[term]), text, re.DOTALL), text
-    assert run.experiment.description[:40] in text
+    has_passed_a_fault = run.verdict.verdict == "pass" and run.recording.faults
+    assert len(text.splitlines()) <= (16 if has_passed_a_fault else 23)
     assert "no fault starts" not in text
 
 
@@ -43,4 +44,4 @@ def test_page_names_the_ends_of_a_key_step(simulated):
 
 
 def test_broken_variant_is_not_explained_in_the_words_of_the_correct_protocol(simulated):
-    assert outline_of(simulated("outbox/no-dedup")) is None
+    assert summary_of(simulated("outbox/no-dedup")).outline is None

@@ -1,4 +1,4 @@
-"""The story of a run: the opening of its report, which gives the verdict, the system and the key metrics.
+"""The summary of a run: the opening of its report, which gives the verdict, the system and the key metrics.
 
 Each test builds a recording by hand, with times in milliseconds, and compares the sentences word by word.
 """
@@ -9,6 +9,9 @@ import re
 import pytest
 from rich.console import Console
 
+from chaosctl.analysis.checks import CLASSES
+from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.reports.answers import HARMS_OF_WORKLOAD, OTHER_HARMS
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.html import page
 from chaosctl.reports.summary import summary_of
@@ -16,6 +19,7 @@ from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.tables import metric_table
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
+from chaosctl.reports.unserved import unserved_tables
 from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
@@ -49,10 +53,8 @@ def run_with_isolated_node():
 def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
-    notes = {metric.name: metric.note for metric in summary_of(store(builder, PASS)).metrics}
-    assert notes["availability"] == (
-        "before 100 %, during faults 66.6 %, after 100 %; in partitions: majority side 100 %, minority side 0 %"
-    )
+    [row] = summary_of(store(builder, PASS)).metrics
+    assert row.text == "66.6 % during faults, within 1 s (majority side 100 %, minority side 0 %)"
 
 
 def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
@@ -61,21 +63,18 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
-    story = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
-    metrics = story.metrics
-    assert [(metric.name, metric.value) for metric in metrics] == [
-        ("downtime", "1.00 s"),
-        ("availability", "100 %"),
-        ("latency-p50", "501 ms"),
+    summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
+    assert [(row.name, row.value) for row in summary.rows[1:]] == [
+        ("downtime", "1.0 s"),
+        ("availability", "0 % during faults, within 2 s; 100 % overall"),
+        ("latency-p50", "501 ms during faults"),
     ]
-    assert story.unserved.text == "Unserved during faults: 10 of 10 got an answer only after the fault had ended."
-    assert metrics[1].note == "threshold: at least 99 %; before 100 %, during faults 0 %, after 100 %"
 
 
 def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
-    downtime = summary_of(store(run_with_isolated_node(), PASS)).metrics[0]
+    downtime = summary_of(store(run_with_isolated_node(), PASS)).downtime
     assert downtime.value.startswith("under 0.0")
-    assert downtime.note == "1.00 s on the minority side"
+    assert " for the majority, 1.00 s for the clients of n" in downtime.value
 
 
 def test_no_row_of_metrics_is_all_zeros(store):
@@ -110,8 +109,8 @@ def test_each_side_has_a_timeline_row(store):
 
 
 def test_unsent_operations_are_shown(store):
-    story = summary_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
-    assert story.unserved.text.startswith("Unserved: 1 of 1 was not sent")
+    [table] = unserved_tables(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
+    assert table.rows[0][2].startswith("was not sent")
 
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
@@ -120,8 +119,8 @@ def test_availability_mentions_startup(store, failed_until_ms):
     builder.event(200, "n2", "became_leader", term=1)
     builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
 
-    availability = summary_of(store(builder, PASS)).metrics[1]
-    mentions_startup = "before 100 % (ready at 0.202 s)" in availability.note
+    table = metric_table(store(builder, PASS), show_all=False)
+    mentions_startup = any("ready at 0.202 s" in note for note in table.notes)
     assert mentions_startup == (failed_until_ms > 0)
 
 
@@ -129,7 +128,7 @@ def test_expected_failure_comes_first_and_is_not_red(store):
     checks = {name: {"result": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
     run.experiment.expect.violates = ["election-safety"]
-    assert summary_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
+    assert summary_of(run).reasons == ["election-safety: election-safety is wrong.", "Also failed: validity"]
 
     console = Console(file=io.StringIO(), force_terminal=True, color_system="standard", width=200)
     full.render_headline(run, console)
@@ -141,7 +140,7 @@ def test_expected_failure_comes_first_and_is_not_red(store):
 def test_a_missed_threshold_is_named_with_its_scope(store):
     threshold = {"metric": "availability", "side": "minority", "min": 0.9, "value": 0, "samples": 9, "result": "fail"}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "thresholds": [threshold]})
-    assert summary_of(run).reasons == ("availability (minority) was 0 %, but the threshold is at least 90 %.",)
+    assert summary_of(run).reasons == ["availability (minority) was 0 %, but the threshold is at least 90 %."]
 
 
 def test_tested_line_names_variant_and_options(store):
@@ -166,7 +165,7 @@ def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     builder = RunBuilder().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
     run = store(builder, UNKNOWN | {"disturbance": "The machine was busy."})
     assert (
-        summary_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
+        summary_of(run).next_command() == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
     )
 
 
@@ -176,7 +175,7 @@ def test_unknown_reasons_are_truncated(store, count, last):
     run = store(RunBuilder().call(at_ms=0, took_ms=5), verdict)
 
     reasons = summary_of(run).reasons
-    assert reasons[:3] == ("a", "b", "c")
+    assert reasons[:3] == ["a", "b", "c"]
     assert reasons[-1].startswith(last)
 
 
@@ -204,11 +203,11 @@ def test_likely_causes_are_named(store):
     log = run.folder / "nodes" / "n1" / "stderr.log"
     log.parent.mkdir(parents=True)
     log.write_text("starting\nTypeError: no such key\n    at serve (node.js:3)\n\nNode.js v18\n")
-    assert summary_of(run).reasons == (
+    assert summary_of(run).reasons == [
         why,
         "Not tested, because the program does not support it: cas.",
         "n1 wrote to stderr: TypeError: no such key",
-    )
+    ]
 
 
 @pytest.mark.parametrize(
@@ -227,7 +226,28 @@ def test_stale_final_read_is_explained(store, service, cause):
 
 def test_broadcast_shows_stable_latency(store):
     checks = {"set-full": {"result": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
-    run = store(RunBuilder(pattern="").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
+    run = store(RunBuilder(subject_kind="node").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
     highlights = {metric.name: metric for metric in summary_of(run).metrics}
     assert highlights["stable-latency"].value == "325 ms"
     assert highlights["stable-latency"].note.endswith("at most 612 ms")
+
+
+@pytest.mark.parametrize(
+    ("results", "answer", "mark"),
+    [
+        ({"conservation": "pass"}, "no money lost or created", ""),
+        ({"conservation": "fail", "no-overdraft": "pass"}, "money lost or created", "fail"),
+        ({"conservation": "unknown", "no-overdraft": "pass"}, "not proven", "unknown"),
+        ({"mine.py": "pass"}, "no violation", ""),
+        ({"mine.py": "fail"}, "mine.py violated", "fail"),
+        ({}, "not checked", ""),
+    ],
+)
+def test_the_answer_about_data_claims_only_what_was_checked(store, results, answer, mark):
+    checks = {name: {"result": result} for name, result in results.items()}
+    row = summary_of(store(RunBuilder(workload="bank"), PASS | {"checks": checks})).consistency
+    assert (row.value, row.result) == (answer, mark)
+
+
+def test_the_words_for_harm_belong_to_checks_that_exist():
+    assert {name for names in (HARMS_OF_WORKLOAD | OTHER_HARMS).values() for name in names} <= {*CLASSES, *LEVELS}
