@@ -26,6 +26,7 @@ def logged(store, lines, *, at_ms=4000, blamed=(), **check):
     """Return a failed run of a service with these lines (ms, node, text), and faults from 2 to 5 s and 7 to 8 s."""
     builder = RunBuilder(pattern="", subject_kind="service", workload="register")
     builder.fault(2000, 5000, name="first", targets=("n1",)).fault(7000, 8000, name="second", targets=("n3",))
+    builder.event(5000, "n1", "started", "runner").event(5400, "n1", "ready", "runner")
     for call_ms in range(0, 10_000, 100):
         builder.call(call_ms, 5)
     evidence = {"text": "It went wrong", "time_ns": at_ms and at_ms * MS, "faults": blamed, "node": "n1"}
@@ -67,7 +68,12 @@ def test_only_the_unusual_lines_between_the_fault_and_the_violation_are_quoted(s
     assert quoted(logged(store, [*noise, CAUSE])) == [CAUSE[2]]
 
 
-def test_a_rare_line_outranks_retries_and_what_each_start_prints(store):
+def test_a_restart_is_quoted_only_with_what_the_first_start_did_not_print(store):
+    banners = [(at_ms, "n1", "Listening on port 80") for at_ms in (-500, 5300)]
+    assert quoted(logged(store, [*banners, (5200, "n1", "torn record skipped")], at_ms=6000)) == ["torn record skipped"]
+
+
+def test_a_rare_line_outranks_retries_and_lines_from_before_the_faults(store):
     words = ("alpha one", "beta two", "gamma three", "delta four", "epsilon five")
     banners = [(at_ms, "n1", text) for text in words for at_ms in (-500, 3900)]
     retries = [(at_ms, "n3", text.upper()) for text in words for at_ms in range(3100, 3900, 100)]

@@ -65,7 +65,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
     summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
     assert [(row.name, row.value) for row in summary.rows[1:]] == [
-        ("downtime", "1.0 s"),
+        ("downtime", "1.00 s"),
         ("availability", "0 % during faults, within 2 s; 100 % overall"),
         ("latency-p50", "501 ms during faults"),
     ]

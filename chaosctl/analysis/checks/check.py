@@ -28,7 +28,7 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S
 MAX_FINAL_WINDOW_NS = 500 * NS_PER_MS
 """A property counts as true "at the end" if it was true at some moment in a window of this length."""
 
-KEEP_DISK_ADVICE = 'Remove "disk" from the crash fault.'
+KEEP_DISK_ADVICE = 'A second run with disk = "keep" tells whether that is the cause.'
 """The advice if lost data may explain a finding."""
 
 REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver".'

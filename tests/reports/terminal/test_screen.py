@@ -97,7 +97,7 @@ def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
 def test_k_selects_and_x_stops(run_folder, options, names, exit_code):
     result = run_folder("--json", *options)
     assert [json.loads(line)["experiment"] for line in result.stdout.splitlines()] == names
-    assert result.exit_code == exit_code
+    assert getattr(result.exception, "exit_code", result.exit_code) == exit_code
 
 
 def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypatch):
@@ -112,7 +112,7 @@ def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypa
 
 
 def test_junit_does_not_overwrite_an_experiment(run_folder):
-    assert run_folder("--junit", "chaos/first.toml").exit_code == 2
+    assert run_folder("--junit", "chaos/first.toml").exception.exit_code == 2
     assert Path("chaos/first.toml").read_text() == CRASH
 
 
