@@ -1,7 +1,7 @@
 """`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, CSV, HTML or JUnit XML.
 
-It can also print a transcript of all messages, show two runs side by side, or save a *baseline*: results with which
-later runs are compared. Other commands call `print_run` to show the run that they have just recorded.
+It can also print a transcript of all messages, or save a *baseline*: results with which later runs are compared.
+Other commands call `print_run` to show the run that they have just recorded.
 """
 
 import time
@@ -14,7 +14,6 @@ import msgspec
 import typer
 
 from chaosctl.analysis.history.files.folder import (
-    DIAGRAM_FILE,
     HTML_INDEX_FILE,
     HTML_REPORT_FILE,
     JUNIT_FILE,
@@ -43,9 +42,6 @@ def report(
     as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Write report.html, and index.html for all results.")] = False,
     as_junit: Annotated[bool, typer.Option("--junit", help="Write junit.xml to the run folder, for CI.")] = False,
-    as_svg: Annotated[
-        bool, typer.Option("--svg", help="Write the sequence diagram to diagram.svg in the run folder.")
-    ] = False,
     as_transcript: Annotated[
         bool, typer.Option("--transcript", help="Print every event and message, one per line.")
     ] = False,
@@ -63,29 +59,23 @@ def report(
 ) -> None:
     """Show a run: what happened, metrics and evidence.
 
-    RUNS are run folders, or experiment names for their newest run. Default: the newest run. Two runs are shown side by
-    side. By default, --csv, --html and --junit cover all runs of the last command. --html also writes index.html, with
+    RUNS are run folders, or experiment names for their newest run. Default: the newest run.
+    By default, --csv, --html and --junit cover all runs of the last command. --html also writes index.html, with
     the newest verdict of each experiment and search in the results folder. Unless you name a run folder, reports also
     point out unexpected results of the last command, and of other files or options with the same experiment name.
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
-    as_files = as_html or as_junit or as_svg
+    as_files = as_html or as_junit
     if [as_json, as_csv, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
         raise BadInput(
-            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit, --svg)."
+            "choose one of --json, --csv, --markdown, --transcript, --save-baseline, or files (--html, --junit)."
         )
-
-    if as_svg and (file := next((name for name in runs or [] if name.endswith(".svg")), None)):
-        raise BadInput(f"{file}: --svg takes no file name. It writes {DIAGRAM_FILE} to the run folder.")
 
     if save_baseline:
         _save_baselines(runs or [])
     elif as_files:
-        if as_html or as_junit:
-            _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
-        if as_svg:
-            _write_diagrams(find_runs(runs or [], results))
+        _write_files(runs or [], results, as_html=as_html, as_junit=as_junit)
     elif as_csv:
         _print_csv(runs or [], results)
     elif as_transcript:
@@ -95,7 +85,8 @@ def report(
         hidden = _hidden_failures(runs or [], folders, results)
         # A page for CI has them in full. A script that reads the JSON of one file still gets a single object.
         in_full = [run for run in hidden if as_markdown or (as_json and not _shares_file(run, folders))]
-        _print_runs(in_full + folders, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+        for folder in in_full + folders:
+            print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
         for run in hidden:
             if run not in in_full:
                 name = distinct_name(printable(run.parent.name), run)
@@ -132,16 +123,6 @@ def _shares_file(run: Path, others: list[Path]) -> bool:
 
 
 # Reports on stdout.
-
-
-def _print_runs(folders: list[Path], *, as_json: bool, as_markdown: bool, show_all: bool) -> None:
-    if len(folders) == 2 and not as_json and not as_markdown:
-        from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
-
-        full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
-    else:
-        for folder in folders:
-            print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
 
 
 @showing_progress()
@@ -269,29 +250,6 @@ def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> Non
             with progress.step(f"Writing {name}"):
                 write_text(folder / name, render(run))
             typer.echo(str(folder / name))
-
-
-def _write_diagrams(folders: list[Path]) -> None:
-    """Write the sequence diagram of each run, and print its path. Then raises BadInput if a run has none."""
-    from chaosctl.reports.sequence.of_run import diagram_of  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.sequence.svg import diagram_svg  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.story import story_of  # noqa: PLC0415 - slow to import.
-
-    problems = []
-    for folder in folders:
-        run = read_run(folder)
-        if read_search_result(folder) is not None:
-            why = "a search has one for each finding. `chaosctl report --html` shows them."
-        elif diagram := diagram_of(run):
-            story = story_of(run)
-            write_text(folder / DIAGRAM_FILE, diagram_svg(diagram, f"{story.name} ({story.label})"))
-            typer.echo(str(folder / DIAGRAM_FILE))
-            continue
-        else:
-            why = " ".join(run.recording.notes) or "it has recorded no operation, message or fault to draw."
-        problems.append(printable(f"{folder}: this run has no sequence diagram to write: {why}"))
-    if problems:
-        raise BadInput(" ".join(problems))
 
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:

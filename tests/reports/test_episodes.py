@@ -2,7 +2,6 @@
 
 import re
 from html import unescape
-from xml.etree import ElementTree as ET
 
 import pytest
 from selenium.webdriver.common.by import By
@@ -12,9 +11,8 @@ from chaosctl.cli.app import app
 from chaosctl.reports.episodes import MAX_EPISODES, episodes_of
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.support.errors import BadInput
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.reports.samples import HOSTILE_TEXT, failed_run
+from tests.reports.samples import HOSTILE_TEXT
 from tests.waiting import wait_until
 
 SERVICE = {"pattern": "", "workload": "key-value", "recovery_timeout_ns": 5000 * MS}
@@ -152,34 +150,3 @@ def test_on_a_phone_the_diagram_scrolls_alone_and_a_time_draws_its_moment(browse
         assert browser.find_element(By.CSS_SELECTOR, ".sideways").is_displayed()
     finally:
         browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
-
-
-# The diagram as a file.
-
-
-def test_svg_has_every_row_as_text_and_needs_nothing_else(store):
-    builder, verdict = failed_run()
-    verdict["checks"]["election-safety"]["why"] = HOSTILE_TEXT + "\ufffe"
-    run = store(builder, verdict)
-    result = CliRunner().invoke(app, ["report", "--svg", str(run.folder)])
-    svg = ET.parse(result.stdout.strip()).getroot()  # noqa: S314 - our own file.
-    assert {each.tag.partition("}")[2] for each in svg.iter()} <= {
-        "svg",
-        "title",
-        "g",
-        "rect",
-        "path",
-        "circle",
-        "text",
-    }
-    words = " ".join(" ".join(svg.itertext()).split())
-    assert "<script>" in words
-    assert all(text in words for text in drawn(run))
-
-
-def test_svg_of_a_run_without_a_diagram_is_an_error(store):
-    folder = store(RunBuilder(), PASS).folder
-    result = CliRunner().invoke(app, ["report", "--svg", str(folder)])
-    assert isinstance(result.exception, BadInput)
-    assert "no sequence diagram" in str(result.exception)
-    assert not (folder / "diagram.svg").exists()

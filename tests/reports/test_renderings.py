@@ -176,23 +176,6 @@ def test_a_damaged_message_log_hides_no_verdict(store):
     assert "invalid row" in text
 
 
-@pytest.mark.parametrize(("width", "is_side_by_side"), [(140, True), (80, False)], ids=["wide", "narrow"])
-def test_two_runs_are_side_by_side_if_they_fit(store, width, is_side_by_side):
-    failed = store(*failed_run())
-    passed = store(RunBuilder().call(0, 5), {"verdict": "pass", "why": "all held"})
-    file = io.StringIO()
-
-    full.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
-
-    text = file.getvalue()
-    assert ("PASS" in text.splitlines()[0]) == is_side_by_side
-    assert "election-safety: two leaders in term 1" in text
-    assert "PASS" in text
-    # A command is wrapped only where it must stay inside a column.
-    wrapped_lines = [line for line in text.splitlines() if is_side_by_side or "chaosctl report" not in line]
-    assert max(map(len, wrapped_lines)) <= width
-
-
 def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
     text = markdown.render(store(*failed_run()))
     assert text.startswith("## ✗ FAIL: by-hand (expected pass)\n")

@@ -1,4 +1,4 @@
-"""The sequence diagram of a run: one model for every kind of system, drawn as text and as SVG.
+"""The sequence diagram of a run: one model for every kind of system, drawn as text and on the HTML page.
 
              client      n1            n2
                          manager       participant

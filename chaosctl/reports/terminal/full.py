@@ -58,8 +58,6 @@ TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
 
 MAX_LOG_LINES = 300
 
-MIN_SIDE_BY_SIDE_WIDTH = 110
-GAP_BETWEEN_RUNS = 4
 EVIDENCE_GAP = 3
 MIN_METRIC_NAME_WIDTH = 12
 
@@ -96,28 +94,10 @@ def render_headline(run: StoredRun, console: Console) -> None:
     console.print(headline(story_of(run), symbols_for(console.encoding)), soft_wrap=True)
 
 
-def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
-    """Print the openings and timelines of several runs: in columns if there are two and they fit."""
-    symbols = symbols_for(console.encoding)
-    if console.width < MIN_SIDE_BY_SIDE_WIDTH or len(runs) != 2:
-        for run in runs:
-            opening = _opening_section(run, symbols, console.width)
-            console.print(opening, "", _timeline_section(run, symbols, console.width), crop=False)
-        return
-
-    width = (console.width - GAP_BETWEEN_RUNS) // 2
-    columns = grid(*(Column(width=width, overflow="fold") for _ in runs), gap=GAP_BETWEEN_RUNS)
-    columns.add_row(*(Group(_opening_section(run, symbols, width, wrap_command=True), "") for run in runs))
-    columns.add_row(*(_timeline_section(run, symbols, width) for run in runs))
-    console.print(columns)
-
-
 # The opening.
 
 
-def _opening_section(
-    run: StoredRun, symbols: Symbols, width: int, *, wrap_command: bool = False, show_all: bool = False
-) -> RenderableType:
+def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> RenderableType:
     """Lay out the `Story` of the run: its verdict, the reasons, what the faults did, and the next command."""
     story = story_of(run)
     parts: list[RenderableType] = [headline(story, symbols)]
@@ -144,8 +124,7 @@ def _opening_section(
         parts.append(paragraph_of(story.unserved.text, width))
     if story.reproduce_command:
         parts.append(unwrapped_line(f"  Reproduce: {story.reproduce_command}"))
-    next_step = f"Next: {story.next_command}"
-    parts.append(paragraph_of(next_step, width) if wrap_command else unwrapped_line(f"  {next_step}"))
+    parts.append(unwrapped_line(f"  Next: {story.next_command}"))
     return Group(*parts)
 
 
