@@ -3,13 +3,12 @@
     chaosctl list                     the overview
     chaosctl list faults              one line for each name of the kind "faults"
     chaosctl list faults partition    the page of one name
-    chaosctl list XA                  "XA" is not a kind, so this searches the experiments
+    chaosctl list XA                  "XA" is not a kind, so this searches all kinds
 
 The *catalogue* is everything that chaosctl has built in. `entries.py` describes its names, and `entry_text.py` formats
 them. The overview needs neither, which keeps it fast.
 """
 
-import re
 from collections.abc import Collection
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, NamedTuple
@@ -19,7 +18,7 @@ import typer
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json
-from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term
+from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, stems_that_find
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
@@ -43,6 +42,9 @@ class Kind(StrEnum):
     WORKLOADS = "workloads"
     CHECKS = "checks"
     METRICS = "metrics"
+
+
+SEARCHED_KINDS = (Kind.PATTERNS, Kind.FAULTS, Kind.CHECKS, Kind.METRICS, Kind.EXPERIMENTS)
 
 
 class OverviewLine(NamedTuple):
@@ -76,8 +78,8 @@ def list_(
 ) -> None:
     """Show experiments, patterns, systems, faults, trials, workloads, checks and metrics.
 
-    KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other word, such as XA or
-    脑裂, searches the experiments.
+    KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other words, such as clock skew,
+    XA or 脑裂, search the experiments, patterns, faults, checks and metrics.
 
     Example: chaosctl list faults partition
     """
@@ -91,56 +93,45 @@ def list_(
         print_json({section.value: catalogue_entries(section) for section in Kind})
         return
 
-    words = name or []
     if kind not in list(Kind):
-        phrase = " ".join([kind, *words])
-        kind = Kind.EXPERIMENTS.value
-        entries = _search_experiments(phrase, catalogue_entries(kind))
-        text = "\n".join([entry_lines(entries), *_recommendations(phrase)])
-    elif words:
-        entry = find_entry(kind, " ".join(words))
-        entries = [entry]
-        text = entry_page(entry)
+        phrase = " ".join([kind, *(name or ())])
+        found = _search(phrase, {section.value: catalogue_entries(section) for section in SEARCHED_KINDS})
+        sections = "\n\n".join(f"{section}:\n{entry_lines(entries)}" for section, entries in found.items())
+        text = "\n".join([sections, *_recommendations(phrase)])
     else:
-        entries = catalogue_entries(kind)
-        text = entry_lines(entries)
+        found = {kind: [find_entry(kind, " ".join(name))] if name else catalogue_entries(kind)}
+        text = entry_page(found[kind][0]) if name else entry_lines(found[kind])
 
     if as_json:
-        print_json({kind: entries})
+        print_json(found)
     else:
         typer.echo(text)
 
 
-def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"]:
-    """Return the experiments for a term, or whose name or text has these whole words. Raises BadInput if none."""
+def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list["Entry"]]:
+    """Return by kind the entries for a term, and those that have all its words in any form. Raises BadInput if none."""
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown_name_text("kind", phrase, kinds))
     named = experiments_for_term(phrase)
-    words = _padded_words(phrase)  # Only Latin letters and digits, such as "base" of "BASE理论".
-    searches_text = bool(words.strip()) and (phrase.isascii() or not named)
-    matches = [
-        entry
-        for entry in experiments
-        if entry.name in named or (searches_text and words in _padded_words(f"{entry.name} {entry.text}"))
-    ]
-    if not matches:
-        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in TOPICS)])
+    stems = stems_of(phrase) if phrase.isascii() or not named else set()  # Such as "base" of "BASE理论".
+    found: dict[str, list[Entry]] = {}
+    for kind, entries in catalogue.items():
+        for entry in entries:
+            if entry.name in named or (stems and stems <= stems_that_find(entry.name, entry.text)):
+                found.setdefault(kind, []).append(entry)
+    if not found:
+        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
-        raise BadInput(f'No experiment mentions "{phrase}". {hint}')
-    return matches
+        raise BadInput(f'Nothing mentions "{phrase}". {hint}')
+    return found
 
 
 def _recommendations(phrase: str) -> list[str]:
     """Return lines with the commands of the topics whose term or command has all words of a phrase."""
-    words = set(_padded_words(phrase).split())
-    topics = [topic for topic in TOPICS if words <= set(_padded_words(f"{topic.term} {topic.command}").split())]
-    return ["", "Start with:", *map(_topic_row, topics)] if words and topics else []
-
-
-def _padded_words(text: str) -> str:
-    """Return the words in lower case, each between spaces, so that "CAP" does not match "capacity"."""
-    return " ".join(["", *re.findall(r"\w+", text.casefold(), re.ASCII), ""])
+    stems = stems_of(phrase)
+    topics = [topic for topic in TOPICS if stems <= stems_of(f"{topic.term} {topic.command}")]
+    return ["", "Start with:", *map(_topic_row, topics)] if stems and topics else []
 
 
 def _overview() -> list[str]:

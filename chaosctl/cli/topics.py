@@ -1,11 +1,13 @@
-"""The terms under which `chaosctl list` finds built-in experiments, besides the words of their descriptions.
+"""The terms under which `chaosctl list` finds what is built in, besides the words of its description.
 
 `TOPICS` has those of textbooks. `SEARCH_TERMS` has the Chinese ones, and words that no description has.
 """
 
+import re
 from typing import NamedTuple
 
 from chaosctl.experiment.library import experiment_names
+from chaosctl.experiment.suggestions import SYNONYMS
 
 
 class Topic(NamedTuple):
@@ -60,7 +62,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Crash, outage, node failure.
     "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "takeover/", "transactions/"),
     # Decentralized, leader election.
-    "去中心化 选举 选举机制 选主 election elections": _ELECTIONS,
+    "去中心化 选举 选举机制 选主 election elections leader-election": _ELECTIONS,
     # Split brain, conflicting data.
     "脑裂 数据冲突 冲突": ("split-brain/",),
     # Refusing service, majority, minority.
@@ -102,6 +104,19 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "共识 提案 选定 提议者 接受者 学习者 角色 proposer acceptor learner": ("paxos/",),
 }
 """Terms, separated by spaces, and how the names of their experiments begin. The comments translate the terms."""
+
+ENDING = re.compile(r"(?<=\w{3})(ability|able|ations?|ated?|ates|ions?|ency|ence|ent|ing|ies|ied|ed|es|e|y|(?<!s)s)$")
+"""What the forms of a word differ in: "idempotency", "idempotence" and "idempotent" all become "idempot"."""
+
+
+def stems_of(text: str) -> set[str]:
+    """Return the Latin words of a text without their endings. They stay whole, so "CAP" does not find "capacity"."""
+    return {ENDING.sub("", word) for word in re.findall(r"[a-z0-9]+", text.casefold())}
+
+
+def stems_that_find(name: str, description: str) -> set[str]:
+    """Return the stems of a name, of its description, and of the everyday words for each part of `folder/stem`."""
+    return stems_of(" ".join([name, description, *(SYNONYMS.get(part, "") for part in name.split("/"))]))
 
 
 def experiments_for_term(phrase: str) -> list[str]:

@@ -12,40 +12,48 @@ from chaosctl.support.errors import BadInput
 
 START_MARKER = "# Start here."
 
+MAX_SUGGESTIONS = 3
+
 _PACKAGE = Path(__file__).resolve().parent.parent
 
 
-def find_experiment(name_or_path: str) -> Path:
-    """Resolve a path or the name of a built-in experiment. Raises BadInput, with the closest name, if neither exists.
+def find_experiment(name_or_path: str, *, prefers_bounds: bool = False) -> Path:
+    """Return the file that a name means in every command: an existing path, or else as for `resolve_name`.
 
-    An existing path takes precedence, then `folder/stem`, then a stem that is unique among the built-in experiments.
+    Raises BadInput, with the closest name, if there is none.
     """
     path = Path(name_or_path)
     if not name_or_path.isprintable() or not name_or_path:
         raise BadInput(f"{name_or_path!r}: this is not a file name.")
     if path.is_file() or path.is_fifo():  # A shell's `<(command)` is a FIFO.
         return path
-    return find_built_in(name_or_path)
-
-
-def find_built_in(name_or_path: str) -> Path:
-    """Return the file of a built-in experiment. Raises BadInput, with the closest name, if there is none."""
-    path = Path(name_or_path)
-    requested_name = name_or_path.removesuffix(".toml").removeprefix("experiments/")
-    built_in_names = experiment_names()
-    if requested_name in built_in_names:
-        return experiments_folder() / f"{requested_name}.toml"
-    matches = [name for name in built_in_names if _stem(name) == requested_name]
-    if len(matches) == 1:
-        return experiments_folder() / f"{matches[0]}.toml"
-    if matches:
-        raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
-    if path.is_dir():
-        files = sorted(path.glob("*.toml"))
-        hint = f"Name a file in it, such as {files[0]}." if files else "Name an experiment file."
+    if path.is_dir():  # `run` takes the files in it, so no other command may take a built-in experiment instead.
+        example = min(path.glob("*.toml"), default=None) or resolve_name(name_or_path)
+        hint = f"Name one experiment, such as {example}." if example else "Name an experiment file."
         raise BadInput(f"{name_or_path}: this is a folder. {hint}")
-    hint = _no_match_hint(path, requested_name, built_in_names)
-    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {hint}")
+    if name := resolve_name(name_or_path, prefers_bounds=prefers_bounds):
+        return built_in_file(name)
+    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {_no_match_hint(path)}")
+
+
+def resolve_name(name: str, *, prefers_bounds: bool = False) -> str | None:
+    """Return the built-in experiment that a name means, or None.
+
+    A name is `folder/stem`, or only a folder, such as that of a pattern. A folder means its introductory experiment,
+    or with `prefers_bounds` its bounds for `verify`, if it has any.
+    """
+    names = experiment_names()
+    exact = name.removesuffix(".toml").removeprefix("experiments/")
+    if exact in names:
+        return exact
+    if prefers_bounds and f"{name}/verify" in names:
+        return f"{name}/verify"
+    return next((each for each in names if each.startswith(f"{name}/") and is_starting_point(each)), None)
+
+
+def built_in_file(name: str) -> Path:
+    """Return the file of the built-in experiment `folder/stem`."""
+    return experiments_folder() / f"{name}.toml"
 
 
 def experiments_folder() -> Path:
@@ -73,37 +81,18 @@ def built_in_name(file: Path) -> str | None:
 
 def is_starting_point(name: str) -> bool:
     """Return whether a built-in experiment is the one of its folder to start with."""
-    return (experiments_folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
+    return built_in_file(name).read_text(encoding="utf-8").startswith(START_MARKER)
 
 
-def starting_point(folder: str) -> str | None:
-    """Return the built-in experiment to start with in a folder, such as that of a pattern. None if there is none."""
-    return next(
-        (name for name in experiment_names() if name.startswith(f"{folder}/") and is_starting_point(name)), None
-    )
-
-
-def _no_match_hint(path: Path, requested_name: str, built_in_names: list[str]) -> str:
-    """Return advice for a name that matches nothing. It may be a folder of built-in experiments, or misspelt."""
-    if name := starting_point(requested_name):
-        return f"Start with {name}."
-    closest = _closest_name(path, requested_name, built_in_names)
-    return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."
-
-
-def _closest_name(path: Path, requested_name: str, built_in_names: list[str]) -> str | None:
-    """Return a similar file in the same folder, or else a built-in experiment with a similar name or stem."""
+def _no_match_hint(path: Path) -> str:
+    """Suggest a similar file in the same folder, or else built-in experiments with a similar name, folder or stem."""
     siblings = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
     if path.suffix == ".toml" and (sibling := nearest_name(str(path), siblings)):
-        return sibling
-    if path.is_absolute():
-        return None
-    if built_in := nearest_name(requested_name, built_in_names):
-        return built_in
-    stem = nearest_name(_stem(requested_name), [_stem(name) for name in built_in_names])
-    return next((name for name in built_in_names if _stem(name) == stem), None)
-
-
-def _stem(name: str) -> str:
-    """Return "leader-crash" for "raft-election/leader-crash"."""
-    return name.rpartition("/")[2]
+        return f"Did you mean {sibling}?"
+    names = [] if path.is_absolute() else experiment_names()
+    folders = sorted({Path(name).parent.name for name in names})
+    stem = nearest_name(path.stem, [Path(name).name for name in names])
+    closest = " or ".join([name for name in names if Path(name).name == stem][:MAX_SUGGESTIONS])
+    if stem != str(path):
+        closest = nearest_name(path.as_posix().removesuffix(".toml"), [*folders, *names]) or closest
+    return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."

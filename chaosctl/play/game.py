@@ -359,8 +359,7 @@ def _find(name: str) -> tuple[Path, str, str]:
     if is_user_file(name):
         file = Path(name)
         return file.with_name(f"{file.stem}-played.toml"), dump_tables({"system": {"pattern": file.name}}), file.stem
-    start = None if Path(name).is_file() else library.starting_point(name)
-    file = library.find_experiment(start or name)
+    file = library.find_experiment(name)
     built_in = library.built_in_name(file)
     return file, decode(read_experiment_file(file), str(file)), file.parent.name if built_in else file.stem
 

@@ -25,7 +25,6 @@ def built_in(tmp_path, monkeypatch):
     [
         "raft-election/leader-crash",
         "raft-election/leader-crash.toml",
-        "leader-crash",
         "experiments/raft-election/leader-crash.toml",
     ],
 )
@@ -44,7 +43,9 @@ def test_local_file_takes_precedence(tmp_path):
     [
         ("raft-election/leader-crsh", "Did you mean raft-election/leader-crash"),
         ("leader-crsh", "Did you mean raft-election/leader-crash"),
-        ("split", "Use paxos/split or raft-election/split"),
+        ("split", "Did you mean paxos/split or raft-election/split"),
+        ("paxso", r"Did you mean paxos\?"),
+        ("dueling.toml", "no such file"),
         ("zzz", "chaosctl list experiments"),
         ("", "not a file name"),
         ("a\0b", "not a file name"),

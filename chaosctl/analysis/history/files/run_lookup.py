@@ -26,6 +26,7 @@ from chaosctl.analysis.history.files.folder import (
     validate_json,
     write_json,
 )
+from chaosctl.experiment.library import resolve_name
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, resolve_all
 
@@ -52,14 +53,15 @@ def _find_run(name: str, results: Path) -> Path:
     if name == LATEST_LINK and not Path(name).exists():
         return _newest_run(results)
 
-    experiment_folder = results / name.replace("/", "-")
-    for path in (Path(name), results / name, experiment_folder):
+    # "paxos" is a built-in experiment, and may also be the name of one of the user. The newer run counts.
+    experiments = [results / each.replace("/", "-") for each in (name, resolve_name(name)) if each]
+    for paths in ([Path(name)], [results / name, *experiments]):
         try:
-            run = _run_at(_follow_latest_link(path, results))
+            runs = [run for path in paths if (run := _run_at(_follow_latest_link(path, results)))]
         except (OSError, ValueError) as error:  # ValueError: a null byte in the name, or a `latest` that is no text.
             raise BadInput(f"{name}: cannot be read: {error}") from error
-        if run is not None:
-            return run
+        if runs:
+            return max(runs, key=_start_order)
     raise _no_such_run_error(name, results)
 
 
