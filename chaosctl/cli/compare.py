@@ -200,15 +200,14 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
 
 def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
     """Return the docstring of each varied option of a built-in pattern or workload, because "hot=1" says little."""
-    pattern = subject_of(experiment).pattern
-    workload = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
+    workload = subject_of(experiment).workload_kind
     meanings = {}
     for text in varied:
         table, _, name = text.partition("=")[0].strip().rpartition(".")
         if table == "workload.options" and workload in catalogue().workloads:
             meanings[name] = option_docstrings(catalogue().workload_options(workload)).get(name)
-        elif table == "system.options" and pattern and experiment.system.subject in catalogue().patterns:
-            meanings[name] = option_docstrings(pattern.options).get(name)
+        elif table == "system.options" and experiment.system.subject in catalogue().patterns:
+            meanings[name] = option_docstrings(catalogue().load_pattern(experiment.system.subject).options).get(name)
     return {name: meaning for name, meaning in meanings.items() if meaning}
 
 

@@ -25,19 +25,16 @@ def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the class for a service's `kind`, or None if there is none."""
     if not isinstance(kind, str):
         return None
-    exists = (
-        Path(kind).is_file()
-        if is_user_file(kind)
-        else kind in SYSTEMS or (catalogue.is_for_recording and kind == PLACEHOLDER_KIND)
-    )
-    return system_loader(catalogue)(kind) if exists else None
+    if kind in SYSTEMS:
+        return load_system(kind)
+    if catalogue.is_for_recording:  # That never executes a file of the user.
+        return _PlaceholderSystem if kind == PLACEHOLDER_KIND else None
+    return load_system(kind) if is_user_file(kind) and Path(kind).is_file() else None
 
 
 def system_loader(catalogue: Catalogue) -> LoadSystem:
-    """Return `load_system`, or for a recorded run a function that never executes a file of the user."""
-    if not catalogue.is_for_recording:
-        return load_system
-    return lambda kind: load_system(kind) if kind in SYSTEMS else _PlaceholderSystem
+    """Return a `load_system` that accepts any kind, so that an unknown one causes no errors at other keys."""
+    return lambda kind: find_system(kind, catalogue) or _PlaceholderSystem
 
 
 def replace_own_kinds(data: TomlTable) -> None:

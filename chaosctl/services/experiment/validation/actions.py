@@ -19,7 +19,7 @@ from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.validation.scope import FOLLOWER, LEADER_TARGETS, Scope
 from chaosctl.services.experiment.connections import ports_of, transport_of
 from chaosctl.services.experiment.model import HTTP_METHODS, ActionTable, ServiceExperiment, ServiceSystem, ServiceTable
-from chaosctl.services.experiment.systems import PLACEHOLDER_KIND, SystemClass, find_system, system_loader
+from chaosctl.services.experiment.systems import PLACEHOLDER_KIND, SystemClass, system_loader
 from chaosctl.services.experiment.validation.requests import check_placeholders, check_request
 
 NAME_SYNTAX = re.compile(r"[A-Za-z][\w-]{0,39}", re.ASCII)
@@ -66,7 +66,7 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
         scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
     elif action not in known:
         scope.diagnostics.add((*path, "command"), unknown_name_text("action", action, known))
-    elif lacking := [name for name in _targeted(system, target) if action not in system.services[name].actions]:
+    elif lacking := [name for name, service in _targeted(system, target).items() if action not in service.actions]:
         problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
         scope.diagnostics.add((*path, "target"), problem)
 
@@ -81,16 +81,15 @@ def check_command_fault(
             scope.diagnostics.add(path, f"{match[0]} needs a `target`, the node whose placeholders the command gets.")
         return
 
-    has_servers = any(service.kind for service in system.services.values())
-    is_private = has_servers or system.compose or transport_of(scope.experiment) == "packets"
+    is_private = system.server_kinds or system.compose or transport_of(scope.experiment) == "packets"
     for match in node_placeholders(words):
         if match["port"] and is_private:
             advice = 'Declare an action with `run` or a request, and use kind = "operator".'
             scope.diagnostics.add(path, f"cannot reach {match[0]}, which is in a private network. {advice}")
     if not scope.diagnostics.has_error_at(*path) and not scope.diagnostics.has_error_at("system"):
         check_placeholders(scope, words, scope.service_placeholders(), path)
-        for name in _targeted(system, target):
-            _check_ports(scope, words, system.services[name], path)
+        for service in _targeted(system, target).values():
+            _check_ports(scope, words, service, path)
 
 
 def _forms(action: ActionTable) -> list[str]:
@@ -148,8 +147,6 @@ def _check_keys(
 
 def _check_ports(scope: Scope[ServiceExperiment], words: list[str], service: ServiceTable, path: KeyPath) -> None:
     """Report an address at which no program of the service listens."""
-    if service.kind and not find_system(service.kind, scope.catalogue):
-        return
     upgrades = {name: action for name, action in service.actions.items() if action.start}
     programs = service.model_copy(update={"actions": upgrades})
     ports = ports_of(programs, scope.experiment.system, system_loader(scope.catalogue))
@@ -159,12 +156,10 @@ def _check_ports(scope: Scope[ServiceExperiment], words: list[str], service: Ser
             scope.diagnostics.add(path, f"{match[0]} names a port that the service does not have.{valid}")
 
 
-def _targeted(system: ServiceSystem, target: Target | None) -> list[str]:
-    """Return the services from whose nodes a target may choose."""
-    replicas = system.replicas()
-    electing = [name for name in replicas if system.services[name].leader]
-    services: list[str] = []
-    for word in target_names(target):
-        named = [name for name, nodes in replicas.items() if word == name or word in nodes]
-        services += named or (electing if word in (*LEADER_TARGETS, FOLLOWER) and electing else replicas)
-    return list(dict.fromkeys(services))
+def _targeted(system: ServiceSystem, target: Target | None) -> dict[str, ServiceTable]:
+    """Return the services from whose nodes a target may choose, by name."""
+    replicas, nodes = system.replicas(), system.node_names()
+    nodes_by_word = dict.fromkeys((*LEADER_TARGETS, FOLLOWER), system.leader_candidates())
+    nodes_by_word |= {node: [node] for node in nodes} | replicas
+    chosen = {node for word in target_names(target) for node in nodes_by_word.get(word, nodes)}
+    return {name: system.services[name] for name in replicas if chosen.intersection(replicas[name])}
