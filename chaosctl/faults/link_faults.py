@@ -316,6 +316,9 @@ class Delay(LinkFault):
         yield from super().contradictions()
         if self.amount is not None and self.latency is not None:
             yield Contradiction("", "a delay has an `amount` or a `latency`, not both.")
+        match self.amount or self.latency:
+            case Range(high=0) | Uniform(max=0) | Constant(mean=0) | Exponential(mean=0) | Lognormal(median=0):
+                yield Contradiction("amount" if self.amount else "latency", "delays nothing. It must be more than 0.")
         if self.holds_messages() and self.duration is None and self.until is None:
             yield Contradiction(
                 "", 'needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.'

@@ -440,10 +440,31 @@ OPERATOR = 'kind = "operator", target = "n1"'
         (APPLICATION + '[expect.effects]\nmail = { get = "/mails", operation = "order" }', "unknown operation"),
         (SERVICE + 'tls_name = "store"', "https://"),
         (SERVICE + 'member = "http://{address}"', "{peers:8080}"),
+        (SERVICE.replace('"{value}" }\n', '"{value}", answer = "value" }'), "has no effect"),
+        (SERVICE + 'setup = [{ post = "/users", answer = "id" }]', "has no effect"),
+        (SERVICE + 'setup = [{ post = "/users", missing = 404 }]', "has no effect"),
+        (SERVICE + 'login = { post = "/login", missing = 404 }', "has no effect"),
+        *(
+            (pattern_with(name=name) + 'system.options = { detector = "phi-accrual", suspect = "1s" }', '"fixed"')
+            for name in ("ring", "no-partition", "failure-detector")
+        ),
+        (pattern_with("options.guaranteed = 0.5", "tcc").strip(), "tcc does not serve"),
+        (pattern_with("options.balance = 5", "saga").strip(), "system.options.balance"),
+        (pattern_with("options.opening = 5", "split-brain").strip(), "system.options.opening"),
+        (pattern_with("options = { reads = 0.8, cas = 0.3 }").strip(), "more than 1"),
+        (pattern_with("options.deposits = 1", "split-brain").strip(), "more than 1"),
+        (pattern_with("options.orders = 0.9", "orders").strip(), "at most 0.8"),
+        (PATTERN + 'faults = [{ kind = "delay", amount = "0s" }]', "delays nothing"),
+        (PATTERN + 'faults = [{ kind = "delay", latency = { distribution = "constant", mean = "0s" } }]', "than 0"),
     ],
 )
 def test_key_that_lacks_or_contradicts_another_is_rejected_at_its_line(file, problem):
     assert problem in error_at_last_line(file)
+
+
+def test_default_share_of_cas_leaves_room_for_the_reads_of_the_file():
+    file = SERVICE + 'operations.cas = { post = "/{key}/{from}/{to}" }'
+    assert load(file, catalogue(), overrides=['workload.options.reads="95%"']).workload.options["cas"] == 0.05
 
 
 def test_override_may_leave_behind_only_the_keys_that_belong_to_what_it_replaces():

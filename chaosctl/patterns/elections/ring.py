@@ -42,7 +42,7 @@ from chaosctl.patterns.elections.leadership import (
     WhoLeads,
     WhoLeadsOk,
 )
-from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
+from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, DetectorOptions, Suspicion
 
 # Messages: the token and the announcement, then what repairs the ring. Clients' messages are in leadership.py.
 
@@ -329,6 +329,8 @@ def rank(name: str) -> tuple[int, str]:
 
 class RingOptions(DetectorOptions, frozen=True):
     """How often the leader sends its message round the ring, and when members react to silence."""
+
+    only_in: ClassVar = ONLY_WITH_FIXED
 
     heartbeat: Interval = 0.03
     """Time between the heartbeats that the leader sends round the ring."""

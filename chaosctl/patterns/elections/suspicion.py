@@ -36,6 +36,9 @@ GAP_WINDOW = 200
 MIN_RELATIVE_DEVIATION = 0.05
 """Phi accrual: least standard deviation, as a share of the mean. Else regular heartbeats would make it too strict."""
 
+ONLY_WITH_FIXED = {"suspect": Mode("detector", "fixed")}
+"""The `only_in` of a pattern in which nothing but the detector reads `suspect`."""
+
 
 class DetectorOptions(Options, frozen=True):
     """When a silent node is suspected."""
@@ -51,7 +54,7 @@ class DetectorOptions(Options, frozen=True):
 class NfdOptions(DetectorOptions, frozen=True):
     """For the pattern `failure-detector`, which compares the rules. Only its numbered heartbeats allow NFD-S."""
 
-    only_in: ClassVar = {"phi": Mode("detector", "phi-accrual"), "shift": Mode("detector", "nfd-s")}
+    only_in: ClassVar = {**ONLY_WITH_FIXED, "phi": Mode("detector", "phi-accrual"), "shift": Mode("detector", "nfd-s")}
 
     detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # Adds a choice.
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":

@@ -10,10 +10,10 @@ nodes may crash, and messages always arrive in time. Then the store is lineariza
 has heard the other one since its start. So a copy that restarts alone waits: it cannot know which writes it has missed.
 """
 
-from typing import TYPE_CHECKING, Literal, cast
+from typing import TYPE_CHECKING, ClassVar, Literal, cast
 
 from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout
-from chaosctl.patterns.elections.suspicion import Suspicion
+from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
 
 if TYPE_CHECKING:
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
     """The options of `primary-backup`, and when a copy suspects the other one."""
+
+    only_in: ClassVar = PrimaryBackupOptions.only_in | ONLY_WITH_FIXED
 
     detector: Literal["fixed", "phi-accrual"] = "fixed"
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
@@ -102,5 +104,5 @@ NO_PARTITION = Pattern(
     stepped_down_event="stepped_down",
     broken={"answers-first": AnswersFirst, "keeps-old-copy": KeepsOldCopy},
     tolerates=("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
-    swarm={"system.options.suspect": ["150ms", "300ms"], "system.options.detector": ["fixed", "phi-accrual"]},
+    swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.suspect": ["150ms", "300ms"]},
 )

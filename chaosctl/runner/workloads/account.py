@@ -39,12 +39,15 @@ READS = frozenset({"balance", "statement"})
 class AccountOptions(Options, frozen=True):
     """What clients do with the account. All other operations are withdrawals."""
 
+    inherited_from_pattern = set_by_pattern = ("opening",)
+    exclusive_shares = ("deposits", "reads")
+
     deposits: Share = 0.3
     """Share of deposits."""
     reads: Share = 0.1
     """Share of requests for the balance."""
     opening: int | None = None
-    """Opening balance of your own nodes."""
+    """Opening balance of your own nodes. A pattern has it in `system.options`."""
 
     def shares(self) -> dict[str, float]:
         return {

@@ -82,7 +82,9 @@ class AuditedWorkload(Workload):
 class BankOptions(Options, frozen=True):
     """What clients do with the accounts a0, a1, ..."""
 
-    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("accounts",)
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("accounts", "balance")
+    set_by_pattern = ("balance",)
+    needed_handlers: ClassVar = {"guaranteed": "on_guaranteed_transfer"}
 
     accounts: Annotated[int, msgspec.Meta(ge=2)] = 10
     """Number of accounts. Default: as many as the pattern has."""

@@ -37,6 +37,8 @@ CAS_RACE_SHARE = 0.5
 class KeyValueOptions(Options, frozen=True):
     """What clients do. All other operations are writes."""
 
+    exclusive_shares = ("reads", "cas")
+
     keys: Count = 5
     """Number of keys."""
     reads: Share = 0.5

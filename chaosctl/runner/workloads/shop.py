@@ -43,7 +43,11 @@ class ShopOptions(Options, frozen=True):
     items: Count = 5
     """Number of items. Default: as many as the pattern has."""
     orders: Share = 0.4
-    """Share of orders."""
+    """Share of orders. At most 0.8, because the rest tracks them."""
+
+    def __post_init__(self) -> None:
+        if self.orders > 1 - TRACK_SHARE:
+            raise ValueError(f"orders must be at most {1 - TRACK_SHARE:g}, because the other operations track them.")
 
     def shares(self) -> dict[str, float]:
         """Return the shares that can be 0. Orders are not listed: while none exists to track, clients order instead."""

@@ -59,6 +59,18 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
+    set_by_pattern: ClassVar[tuple[str, ...]] = ()
+    """Those of them that describe the system, so that a file may set them only for nodes without such an option."""
+    needed_handlers: ClassVar[dict[str, str]] = {}
+    """By option: the handler that a pattern must have, if a file turns that option on."""
+    exclusive_shares: ClassVar[tuple[str, ...]] = ()
+    """Names of shares that divide the same operations among them."""
+
+    def __post_init__(self) -> None:
+        shares = {name: getattr(self, name) for name in self.exclusive_shares}
+        if round(sum(shares.values()), 9) > 1:
+            terms = " and ".join(f"{name} = {share:g}" for name, share in shares.items())
+            raise ValueError(f"{terms} add up to more than 1. Lower one of them.")
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of the load that each operation can have with these options.
