@@ -105,13 +105,16 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
 }
 """Terms, separated by spaces, and how the names of their experiments begin. The comments translate the terms."""
 
-ENDING = re.compile(r"(?<=\w{3})(ability|able|ations?|ated?|ates|ions?|ency|ence|ent|ing|ies|ied|ed|es|e|y|(?<!s)s)$")
+ENDING = re.compile(
+    r"(?<=\w{3})(ability|able|ations?|ated?|ates|ions?|enc(y|es?|ies)|ents?|ings?|ies|ied|ed|es|e|y|(?<!s)s)$"
+)
 """What the forms of a word differ in: "idempotency", "idempotence" and "idempotent" all become "idempot"."""
 
 
 def stems_of(text: str) -> set[str]:
     """Return the Latin words of a text without their endings. They stay whole, so "CAP" does not find "capacity"."""
-    return {ENDING.sub("", word) for word in re.findall(r"[a-z0-9]+", text.casefold())}
+    stems = (ENDING.sub("", word) for word in re.findall(r"[a-z0-9]+", text.casefold()))
+    return {re.sub(r"([a-z])\1$", r"\1", stem) for stem in stems}  # "dropped" has doubled its last letter.
 
 
 def stems_that_find(name: str, description: str) -> set[str]:

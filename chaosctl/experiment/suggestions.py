@@ -26,7 +26,10 @@ SYNONYMS = {
     "primary-backup": "master-slave primary-replica leader-follower",
     "orders": "base",
     "eventual": "ap dynamo gossip crdt",
-    "multi-paxos": "cp",
+    "raft": "consensus",
+    "paxos": "consensus",
+    "multi-paxos": "cp consensus",
+    "failure-detector": "heartbeat",
     "split-brain": "脑裂",
     # Roles and targets.
     "transaction-manager": "coordinator tm",
@@ -39,7 +42,8 @@ SYNONYMS = {
     "delay": "latency slow lag",
     "loss": "drop packet-loss",
     "pause": "freeze hang suspend gc",
-    "clock": "skew drift",
+    "clock": "skew drift time-skew ntp",
+    "reorder": "out-of-order",
     # Bounds in `[verify]`.
     "duplicates": "repeats",
     # Metrics.
@@ -47,6 +51,14 @@ SYNONYMS = {
     "takeover-time": "failover failover-time election-time",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss",
+    "latency-p99": "tail-latency",
+    "convergence-time": "replication-lag",
+    # Checks, and stems of experiments.
+    "single-effect": "exactly-once idempotency",
+    "no-dedup": "exactly-once idempotency deduplication",
+    "lock": "distributed-lock mutex",
+    "power-cut": "power-failure power-loss fsync durability",
+    "retry-storm": "thundering-herd metastable cascading-failure",
     # Keys.
     "switch": "failover",
     "kind": "type fault action",

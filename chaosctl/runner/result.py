@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.runner.plan import Plan
-from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, MissingRequirement, RunError
+from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, MissingRequirement, NeedsSetting, RunError
 
 
 class RunResult(msgspec.Struct, frozen=True):
@@ -46,12 +46,16 @@ class Failed(msgspec.Struct, frozen=True, tag=True):
 
     error: str
     exit_code: int = RunError.exit_code
+    override: str = ""
+    """That of a `NeedsSetting`."""
 
     @property
     def first_line(self) -> str:
         return self.error.partition("\n")[0].removesuffix(".")
 
     def as_exception(self) -> ChaosctlError:
+        if self.override:
+            return NeedsSetting(self.error, override=self.override)
         kinds: dict[int, type[ChaosctlError]] = {kind.exit_code: kind for kind in (BadInput, MissingRequirement)}
         return kinds.get(self.exit_code, RunError)(self.error)
 

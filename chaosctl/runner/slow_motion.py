@@ -88,6 +88,6 @@ def _run_with_needed_setting(
         need = error
     notify(f"{need.reason} Starting again with that setting.")
     try:
-        return run_with_control(plan.with_override(need.override), results_folder, watch, notify)
+        return _run_with_needed_setting(plan.with_override(need.override), results_folder, watch, notify)
     except RunError as error:
         raise RunError(f"{error}\nchaosctl had added the setting `{need.override}`, because {need.reason}") from error

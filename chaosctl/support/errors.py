@@ -2,7 +2,7 @@
 
     ChaosctlError
     ├── BadInput            the user's file, option or folder is wrong: exit 2, all diagnostics at once
-    │   └── NeedsSetting    the run has shown that the file lacks a setting, which `run` then adds by itself
+    │   └── NeedsSetting    the run has shown that the file lacks a setting, which `run` and `explore` then add
     ├── RunError            the run itself could not be carried out: exit 3
     └── MissingRequirement  a server or driver is not installed, so the verdict is unknown: exit 4
 

@@ -172,3 +172,19 @@ def test_every_search_term_names_existing_experiments():
     names = library.experiment_names()
     prefixes = {prefix for prefixes in SEARCH_TERMS.values() for prefix in prefixes}
     assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []
+
+
+@pytest.mark.parametrize(
+    ("phrase", "kind", "name"),
+    [
+        ("leader election", "experiments", "raft-election/leader-crash"),
+        ("leader election", "patterns", "bully"),
+        ("stale read", "metrics", "stale-reads"),
+        ("clock skew", "faults", "clock"),
+        ("idempotency", "experiments", "tcc/no-idempotence"),
+        ("linearizability", "checks", "linearizable"),
+        ("dropping packets", "faults", "loss"),
+    ],
+)
+def test_search_covers_all_kinds_with_word_forms_and_everyday_words(phrase, kind, name):
+    assert name in [entry["name"] for entry in json.loads(run_list(phrase, "--json").stdout)[kind]]

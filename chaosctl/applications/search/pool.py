@@ -187,8 +187,9 @@ class WorkerPool:
         ended = unpack(ended, self._results_folder(), self._bookkeeper.record.experiment)
         if ended.folder and not worker.folder:
             self._note_folder(worker, Path(ended.folder))
-        if worker.is_warm and ended.failure and ended.failure.exit_code == BadInput.exit_code:
-            self.bad_input = ended.failure
+        failure = ended.failure
+        if failure and failure.exit_code == BadInput.exit_code and (worker.is_warm or failure.override):
+            self.bad_input = failure
 
         reported_count = len(worker.results)
         warm_up = worker.up.warm_up if worker.up else None

@@ -19,6 +19,8 @@ A *round* is one election, a *term* is the time of one leader, and a *circuit* i
 ring. A member *leads* once its token is back, and *serves* clients once a majority has passed on an announcement.
 """
 
+from typing import ClassVar
+
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,

@@ -45,9 +45,6 @@ START_TIMEOUT_S = 60.0
 
 ONCE_TIMEOUT = "5m"
 
-ONE_OFF_NAME = re.compile(r"migrat|(^|[-_.])(init|seed|seeder|setup|bootstrap|flyway|liquibase)($|[-_.])|^create")
-"""A service with such a name and no published port is taken to run once, even if no other one waits for its end."""
-
 STUB_IMAGES = r"mailhog|mailpit|maildev|mailcatcher|smtp4dev|wiremock|mockserver|stripe-mock|localstack"
 """A pattern for the images that stand in for an outside API."""
 
@@ -208,12 +205,13 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
     is_awaited = any(
         other.conditions.get(service.name) == "service_completed_successfully" for other in others.values()
     )
-    kind = kind_of(service, project)
-    if is_awaited or (not kind and ONE_OFF_NAME.search(service.name) and not service.published_ports):
+    if is_awaited:
         return table | {"once": True, "start_timeout": ONCE_TIMEOUT}
 
-    if kind:
+    if kind := kind_of(service, project):
         table["kind"] = kind
+    elif not (service.published_ports or service.settings.get("restart") in ("always", "unless-stopped")):
+        table["container"]["may_finish"] = True
     if kind == "redis" and not has_append_only_file(service):
         table["options"] = {"sync": "default"}
     if re.search(STUB_IMAGES, image_of(service).name):
@@ -226,6 +224,8 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
 def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
     """Return a table with the file's keys on top. `kind = ""` says that a service is no server."""
     own = {key: value for key, value in own.items() if key != "container"}
+    if own.keys() & {"once", "kind"}:
+        derived["container"].pop("may_finish", None)
     has_other_kind = "kind" in own and own["kind"] != derived.get("kind")
     if has_other_kind or own.get("once") is True:  # We guessed wrongly what the service is, so drop those guesses.
         derived = {key: derived[key] for key in ("container", "start_timeout")}

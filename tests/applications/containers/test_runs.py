@@ -92,6 +92,25 @@ def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_i
 
 
 @pytest.mark.conformance
+@pytest.mark.parametrize("delay_s", [0, 15])
+def test_a_migration_that_nothing_declares_is_known_by_its_end(delay_s):
+    copy_project("vouchers")
+    with Path("compose.yaml").open("a") as file:
+        file.write(f"""
+  tables:
+    image: python:3.11
+    command: sh -c "sleep {delay_s} && python3 /vouchers.py migrate"
+    environment: *login
+    volumes: ["./vouchers.py:/vouchers.py:ro"]
+""")
+
+    process = chaosctl("explore", "compose.yaml", "--json", "--limit=6", ALL_MATTERS, *REDEEM)
+
+    assert process.returncode == ExitCode.REGRESSED, process.stderr
+    assert "tables.once=true" in Path(json.loads(process.stdout)["findings"][0]["file"]).read_text()
+
+
+@pytest.mark.conformance
 def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory):
     copy_project("vouchers")
     spy = tmp_path_factory.mktemp("spy") / "docker"

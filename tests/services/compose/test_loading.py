@@ -129,6 +129,17 @@ def test_a_server_is_recognised_by_what_its_image_runs(server, kind, request):
         assert access_to(project.services["db"], project, kind, url=None) == (None, Login("shop", "x3", "shop"))
 
 
+@pytest.mark.parametrize("name", ["create-invoices", "migrate", "worker"])
+def test_only_the_file_and_never_the_name_says_whether_a_service_runs_once(name):
+    def service(*overrides, **settings):
+        return load_project({name: {"image": "own", **settings}}, *overrides).system.services[name]
+
+    assert not service().once
+    assert service(restart="on-failure").container.may_finish
+    assert not service(restart="always").container.may_finish
+    assert not service(f"system.services.{name}.once=false").container.may_finish
+
+
 def test_the_file_can_overrule_each_guess():
     services = {"cache": {"image": "redis"}, "db": {"image": "own"}, "init": {"image": "own"}, "all": {"image": "own"}}
     overrides = ['system.services.cache.kind=""', "system.services.db.kind=mariadb", "system.services.init.once=false"]

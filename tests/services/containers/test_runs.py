@@ -103,6 +103,19 @@ def test_every_fault_works_beside_the_same_project_started_by_hand():
 
 
 @pytest.mark.conformance
+def test_services_that_end_by_themselves_run_once_and_a_worker_keeps_running():
+    write_one_program()
+    commands = {"first": "true", "second": "sleep 1", "create-invoices": "sleep 1000"}
+    services = {name: {"image": "python:3.11", "command": command} for name, command in commands.items()}
+    Path("compose.override.yaml").write_text(json.dumps({"services": services}))
+
+    process = chaosctl("run", "chaos.toml", "--set=duration=3s")
+
+    assert process.returncode == ExitCode.PASSED, process.stderr + process.stdout
+    assert set(re.findall(r"services\.(\S+)\.once=true", process.stderr)) == {"first", "second"}
+
+
+@pytest.mark.conformance
 def test_mariadb_and_rabbitmq_are_read_with_the_projects_logins():
     copy_project("warehouse", "mariadb", "rabbitmq")
 
