@@ -17,7 +17,6 @@ from chaosctl.cli.entries import (
     Option,
     PatternEntry,
     SystemEntry,
-    TrialEntry,
     Triggers,
     WorkloadEntry,
 )
@@ -74,11 +73,9 @@ def _sections(entry: Entry) -> list[str]:
         case FaultEntry():
             sections = [
                 _table_section("keys", entry.keys),
-                _table_section("keys of every fault", entry.common),
+                _table_section("keys of every kind", entry.common),
                 _list_section("example", entry.example),
             ]
-        case TrialEntry():
-            sections = [_table_section("keys", entry.keys), _table_section("keys of every trial", entry.common)]
         case CheckEntry():
             sections = [_table_section("levels", entry.levels)]
         case MetricEntry():

@@ -26,6 +26,7 @@ SYNONYMS = {
     "primary-backup": "master-slave primary-replica leader-follower",
     "orders": "base",
     "eventual": "ap dynamo gossip crdt",
+    **dict.fromkeys(("raft-election", "bully", "ring", "lease"), "leader-election"),
     "raft": "consensus",
     "paxos": "consensus",
     "multi-paxos": "cp consensus",
