@@ -19,6 +19,8 @@ A *round* is one election, a *term* is the time of one leader, and a *circuit* i
 ring. A member *leads* once its token is back, and *serves* clients once a majority has passed on an announcement.
 """
 
+from typing import ClassVar
+
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
@@ -42,7 +44,7 @@ from chaosctl.patterns.elections.leadership import (
     WhoLeads,
     WhoLeadsOk,
 )
-from chaosctl.patterns.elections.suspicion import DetectorOptions, Suspicion
+from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, DetectorOptions, Suspicion
 
 # Messages: the token and the announcement, then what repairs the ring. Clients' messages are in leadership.py.
 
@@ -329,6 +331,8 @@ def rank(name: str) -> tuple[int, str]:
 
 class RingOptions(DetectorOptions, frozen=True):
     """How often the leader sends its message round the ring, and when members react to silence."""
+
+    only_in: ClassVar = ONLY_WITH_FIXED
 
     heartbeat: Interval = 0.03
     """Time between the heartbeats that the leader sends round the ring."""
