@@ -22,7 +22,7 @@ from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.fault_text import describe_fault
+from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceTable

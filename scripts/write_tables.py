@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.analysis.history.files.search_documents import label_text
-from chaosctl.reports.formatting import format_metric, with_bounds
+from chaosctl.reports.wording.formatting import format_metric, with_bounds
 
 ROOT = Path(__file__).parents[1]
 PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")))

@@ -37,10 +37,10 @@ from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.reports.ci import github, tidy_csv
-from chaosctl.reports.commands import run_command
-from chaosctl.reports.formatting import first_paragraph
 from chaosctl.reports.searches import compare_answer, compare_text, range_text
-from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.wording.commands import run_command
+from chaosctl.reports.wording.formatting import first_paragraph
+from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of

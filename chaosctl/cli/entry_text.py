@@ -21,7 +21,7 @@ from chaosctl.cli.entries import (
     WorkloadEntry,
 )
 from chaosctl.cli.output import terminal_width
-from chaosctl.reports.formatting import first_paragraph
+from chaosctl.reports.wording.formatting import first_paragraph
 
 MAX_COLUMNS = 120
 INDENT = "  "

@@ -19,7 +19,7 @@ import msgspec
 import typer
 
 from chaosctl.analysis.history.files.folder import SCHEMA_VERSION
-from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.text import safe_name
 

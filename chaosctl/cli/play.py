@@ -23,10 +23,10 @@ from chaosctl.play.game import Game
 from chaosctl.play.live import Live
 from chaosctl.play.server import Result, Server
 from chaosctl.play.simulated import Simulated
-from chaosctl.reports.commands import run_command
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.terminal.parts import MAX_TEXT_WIDTH
+from chaosctl.reports.wording.commands import run_command
 from chaosctl.support.errors import ChaosctlError, ExitCode
 from chaosctl.support.text import printable
 

@@ -23,7 +23,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected,
 from chaosctl.cli.options import AsCsv, RecordedResults, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
-from chaosctl.reports.search_result import SearchResult, read_search_result
+from chaosctl.reports.searches.search_result import SearchResult, read_search_result
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable, shell_argument
@@ -162,7 +162,7 @@ def _print_csv(names: list[str], results: Path) -> None:
 
 def _print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
     """Print what happened in each run, step by step, on stdout; `start` and `end` are run times such as 1500ms."""
-    from chaosctl.reports.transcript import transcript  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.terminal.transcript import transcript  # noqa: PLC0415 - slow to import.
 
     start_ns = None if start is None else round(parse_seconds("--from", start) * NS_PER_S)
     end_ns = None if end is None else round(parse_seconds("--to", end) * NS_PER_S)

@@ -25,8 +25,8 @@ from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import AsHtml, JunitFile, print_comparison, print_run, write_index, write_junit
 from chaosctl.cli.running import run_one, runs_on_cluster
 from chaosctl.experiment.library import find_experiment
-from chaosctl.reports.commands import run_command
 from chaosctl.reports.terminal import full, screen
+from chaosctl.reports.wording.commands import run_command
 from chaosctl.runner.folders import expand_folders, select
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans

@@ -32,7 +32,7 @@ from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
-from chaosctl.reports.formatting import join_nonempty
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of

@@ -27,11 +27,11 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.facts import Fact, facts_about_clients, facts_about_nodes
-from chaosctl.reports.formatting import span_text
 from chaosctl.reports.html.states import Cells, Change, transaction_of
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
+from chaosctl.reports.timeline.facts import Fact, facts_about_clients, facts_about_nodes
+from chaosctl.reports.wording.formatting import span_text
 from chaosctl.runner.plan import Plan
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S

@@ -20,7 +20,7 @@ from chaosctl.experiment.values import TomlTable
 from chaosctl.play.engine import Control, Engine, Forecast
 from chaosctl.play.game import Command, Game, Move, Refused
 from chaosctl.play.picture import MAX_FLIGHT_NS
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.planning import load_plan

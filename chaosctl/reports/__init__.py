@@ -3,10 +3,14 @@
 A result is that of one run, or of a search. A search is a command that makes many runs: `sweep`, `explore`, `compare`
 or `shrink`. Reports only show a verdict, and never decide one.
 
-- `story`, `facts`, `evidence` and `summary` decide what the report of a run says.
-- `sequence/` draws its sequence diagram.
-- `terminal/`, `ci/` and `html/` lay all that out.
-- `searches/` describes the result of each search.
+A run becomes one `Summary`, and every format only lays that out. Read the packages in this order:
+
+    summary/                  the verdict, the two answers and their reasons. Start with `summary.py`.
+    timeline/, sequence/      what happened: as lines of text, and as a diagram
+    details/                  evidence, logs and tables
+    terminal/, html/, ci/     the formats
+    searches/                 the result of each search
+    wording/                  numbers, faults, commands and signs, for all of the above
 
 The tested programs write part of the text, so it may contain terminal escapes. All such text passes through
 `chaosctl.support.text.printable`, which escapes control characters and limits the length.

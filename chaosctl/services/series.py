@@ -25,7 +25,7 @@ from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.seeds import random_stream
-from chaosctl.reports.steps import ineffective_faults
+from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import RANDOM_SEED_BITS

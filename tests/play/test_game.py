@@ -18,7 +18,7 @@ from chaosctl.play.engine import Control
 from chaosctl.play.game import Action, Command, Game, Refused
 from chaosctl.play.picture import Painter
 from chaosctl.play.simulated import Simulated
-from chaosctl.reports.formatting import span_text
+from chaosctl.reports.wording.formatting import span_text
 from chaosctl.support.errors import BadInput, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL

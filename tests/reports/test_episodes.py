@@ -8,9 +8,9 @@ from selenium.webdriver.common.by import By
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.reports.episodes import MAX_EPISODES, episodes_of
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.timeline.episodes import MAX_EPISODES, episodes_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 from tests.waiting import wait_until

@@ -17,10 +17,10 @@ from rich.console import Console
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
 from chaosctl.reports.ci import markdown
-from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full, screen
+from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import EXPERIMENTS, HERE, plan_of, quick_first, text_of
 from tests.reports.test_story import PASS, REFUSED, add_workload

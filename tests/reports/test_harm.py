@@ -14,7 +14,7 @@ from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.reports.html import page
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import screen
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 

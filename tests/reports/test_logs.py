@@ -7,10 +7,10 @@ from rich.console import Console
 
 from chaosctl.analysis.history.files.findings import Rank
 from chaosctl.reports.ci import markdown
+from chaosctl.reports.details.logs import merged_logs, quotes_of
 from chaosctl.reports.html import page
-from chaosctl.reports.logs import merged_logs, quotes_of
 from chaosctl.reports.terminal import full, screen
-from chaosctl.reports.transcript import transcript
+from chaosctl.reports.terminal.transcript import transcript
 from chaosctl.support.errors import BadInput
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 

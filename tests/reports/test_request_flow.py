@@ -20,8 +20,8 @@ from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.text import diagram_lines
-from chaosctl.reports.symbols import ASCII
 from chaosctl.reports.terminal import full
+from chaosctl.reports.wording.symbols import ASCII
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 

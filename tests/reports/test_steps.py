@@ -5,7 +5,7 @@ Times are in milliseconds. The value of a read is `[key, value]`.
 
 import pytest
 
-from chaosctl.reports.steps import step_rows
+from chaosctl.reports.timeline.steps import step_rows
 from tests.analysis.metrics.run_builder import RunBuilder
 
 

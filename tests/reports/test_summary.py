@@ -11,15 +11,15 @@ from rich.console import Console
 
 from chaosctl.analysis.checks import CLASSES
 from chaosctl.analysis.checks.isolation.levels import LEVELS
-from chaosctl.reports.answers import HARMS_OF_WORKLOAD, OTHER_HARMS
-from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.tables import metric_table
+from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.html import page
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.tables import metric_table
+from chaosctl.reports.summary.answers import HARMS_OF_WORKLOAD, OTHER_HARMS
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
-from chaosctl.reports.unserved import unserved_tables
+from chaosctl.reports.wording.symbols import UNICODE
 from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}

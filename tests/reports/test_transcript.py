@@ -15,7 +15,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.reports.transcript import transcript
+from chaosctl.reports.terminal.transcript import transcript
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.conftest import SHIPPED_PATTERNS

@@ -10,9 +10,9 @@ from chaosctl.analysis.metrics.unserved import MAX_DISTINCT_ERRORS, unserved_rea
 from chaosctl.node.messages import Timer
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.ci import document, markdown
+from chaosctl.reports.details.unserved import costly_default, unserved_tables
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
-from chaosctl.reports.unserved import costly_default, unserved_tables
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.workload import Invocation
 from tests.analysis.metrics.run_builder import RunBuilder

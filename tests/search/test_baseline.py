@@ -17,7 +17,7 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load_file
 from chaosctl.reports.searches.baseline_text import render
-from chaosctl.reports.symbols import symbols_for
+from chaosctl.reports.wording.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.baseline import FORMAT_VERSION, SEEDS, Baseline, SeedVerdict, from_results, path_of, read
 from chaosctl.search.baseline_changes import compare_with, find_changes

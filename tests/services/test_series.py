@@ -18,8 +18,8 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
 from chaosctl.faults.node_faults import Crash, Pause
-from chaosctl.reports.limits import untested_notes
-from chaosctl.reports.steps import step_rows
+from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services import series

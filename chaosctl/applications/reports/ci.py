@@ -11,7 +11,7 @@ from chaosctl.applications.records.exploration import ApplicationExploration, Fi
 from chaosctl.applications.records.trials import StackFrame
 from chaosctl.applications.reports import findings_text
 from chaosctl.reports.ci.github import format_annotation
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
 
 SUMMARY_COLUMNS = 110

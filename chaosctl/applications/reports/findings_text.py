@@ -26,11 +26,11 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.oracle.verdict.causes import accept_line, answer_line
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, LoggedTrace
 from chaosctl.applications.records.trials import StackFrame
-from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.searches import Headline, search_headline
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.commands import rerun_command
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
 # The text lists only this many of each. explore.json has them all.

@@ -12,7 +12,7 @@ from chaosctl.applications.reports import ci, findings_text
 from chaosctl.reports.html.page import render_template_file, tone_of
 from chaosctl.reports.html.sequence import figure_of_request
 from chaosctl.reports.searches import Headline
-from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.wording.symbols import UNICODE, Symbols
 
 TEMPLATE = Path(__file__).with_name("findings.html.j2")
 

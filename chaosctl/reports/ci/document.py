@@ -21,10 +21,10 @@ from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.unserved import UnservedReason
 from chaosctl.faults.row import FaultRow, encode_fault
-from chaosctl.reports.harm import failed_checks
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.tables import threshold_name
-from chaosctl.reports.unserved import reasons_by_phase
+from chaosctl.reports.details.harm import failed_checks
+from chaosctl.reports.details.tables import threshold_name
+from chaosctl.reports.details.unserved import reasons_by_phase
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.support.text import printable
 
 AVAILABILITY_WINDOWS = 100

@@ -14,9 +14,9 @@ from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.toml.positions import locate
-from chaosctl.reports import tables
+from chaosctl.reports.details import tables
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.support.text import printable
 

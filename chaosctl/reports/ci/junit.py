@@ -18,13 +18,13 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import tables
-from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.search_result import read_search_result
+from chaosctl.reports.details import tables
+from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.tables import ResultLine
+from chaosctl.reports.searches.search_result import read_search_result
+from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 

@@ -14,16 +14,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import tables, unserved
-from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.facts import fact_rows
-from chaosctl.reports.formatting import time_text
+from chaosctl.reports.details import tables, unserved
+from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.text import diagram_lines
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.tables import ResultLine
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.timeline import legend, timeline
+from chaosctl.reports.timeline.facts import fact_rows
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.symbols import UNICODE
 
 CODE_COLUMNS = 100
 """A diagram or a timeline of this width fits on a GitHub page without scrolling."""

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.files.origin import read_origin
 from chaosctl.analysis.history.files.search_documents import LabelPart
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.metrics import load
-from chaosctl.reports.search_result import search_result_file
+from chaosctl.reports.searches.search_result import search_result_file
 from chaosctl.support.text import escape_controls
 
 if TYPE_CHECKING:

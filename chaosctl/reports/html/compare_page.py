@@ -22,14 +22,6 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.reports.formatting import (
-    PHASE_LABELS,
-    format_compared,
-    format_median,
-    format_metric,
-    join_nonempty,
-    time_text,
-)
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.html.range_page import range_page
 from chaosctl.reports.html.search_page import (
@@ -52,7 +44,15 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
 from chaosctl.reports.searches.compare_text import Row
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.formatting import (
+    PHASE_LABELS,
+    format_compared,
+    format_median,
+    format_metric,
+    join_nonempty,
+    time_text,
+)
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable

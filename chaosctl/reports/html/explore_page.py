@@ -10,10 +10,10 @@ The page has a table of the failures, each with the command that repeats it, and
 from collections.abc import Iterator
 
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
-from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.html.search_page import MAX_ROWS, Bar, BarChart, Header, Table, count_bar, render_search_page
 from chaosctl.reports.searches import explore_text
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.commands import rerun_command
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
 
 PLACES_NOTE = "A place is a message, or a step of a node: pre is before the step, and post after it."

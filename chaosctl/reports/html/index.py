@@ -45,7 +45,6 @@ from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.html.explore_page import explore_page
 from chaosctl.reports.html.sweep_page import failed_runs, sweep_page
 from chaosctl.reports.html.verify_page import verify_page
-from chaosctl.reports.search_result import read_search_result, search_result_file
 from chaosctl.reports.searches import (
     Headline,
     baseline_text,
@@ -55,8 +54,9 @@ from chaosctl.reports.searches import (
     sweep_text,
     verify_text,
 )
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.searches.search_result import read_search_result, search_result_file
+from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import BadInput, ChaosctlError
 from chaosctl.support.text import printable
 

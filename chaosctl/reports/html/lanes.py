@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.findings import Counterexample
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
-from chaosctl.reports.formatting import time_text
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import END_OF_TIME
 

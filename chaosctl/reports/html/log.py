@@ -22,7 +22,6 @@ from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.notes import Notes
 from chaosctl.reports.sequence.scene import Scene
@@ -38,6 +37,7 @@ from chaosctl.reports.sequence.threads import (
     work_id,
 )
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
 MAX_RECORDS = MAX_TOTAL_ROWS

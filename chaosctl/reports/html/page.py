@@ -19,19 +19,19 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.reports import tables, unserved
-from chaosctl.reports.evidence import explain_checks
-from chaosctl.reports.facts import LEFT_OUT, fact_rows
-from chaosctl.reports.formatting import time_text
+from chaosctl.reports.details import tables, unserved
+from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.html import cycle, lanes, plots
 from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_run
-from chaosctl.reports.logs import merged_logs
-from chaosctl.reports.search_result import read_search_result
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.steps import step_headings
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.searches.search_result import read_search_result
+from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.timeline.facts import LEFT_OUT, fact_rows
+from chaosctl.reports.timeline.steps import step_headings
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 

@@ -29,10 +29,10 @@ from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.outages import notable_outages, outages_of
-from chaosctl.reports.episodes import Episodes
-from chaosctl.reports.fault_text import affected_nodes, name_and_kind
-from chaosctl.reports.formatting import SLICE_LABELS, format_metric, span_text, time_text, time_ticks
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.timeline.episodes import Episodes
+from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
+from chaosctl.reports.wording.formatting import SLICE_LABELS, format_metric, span_text, time_text, time_ticks
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 

@@ -4,7 +4,6 @@ import math
 from collections.abc import Mapping
 
 from chaosctl.analysis.history.files.search_documents import CompareDocument
-from chaosctl.reports.formatting import format_bound
 from chaosctl.reports.html.search_page import (
     FIRST_X,
     LAST_X,
@@ -25,7 +24,8 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import Headline, compare_text, range_answer, range_text
 from chaosctl.reports.searches.range_text import Plot
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.formatting import format_bound
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable

@@ -25,14 +25,14 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import CLIENT, RequestFlow
-from chaosctl.reports.commands import transcript_command
-from chaosctl.reports.formatting import time_text
 from chaosctl.reports.html.log import Log, log_of
 from chaosctl.reports.html.states import NO_STATES, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, Row
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
+from chaosctl.reports.wording.commands import transcript_command
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 

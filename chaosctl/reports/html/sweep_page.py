@@ -21,7 +21,7 @@ from chaosctl.reports.html.search_page import (
     write_run_page,
 )
 from chaosctl.reports.searches import sweep_text
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable, shell_argument
 
 

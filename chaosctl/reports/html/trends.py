@@ -19,11 +19,11 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.search_documents import CompareDocument, SweepDocument, label_text
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.reports.formatting import format_rounded, scope_label, with_bounds
-from chaosctl.reports.rows import Row
+from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.searches import sweep_text
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.tables import unit_of
+from chaosctl.reports.summary.rows import Row
+from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.wording.formatting import format_rounded, scope_label, with_bounds
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural, printable
 

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.search_documents import VerifyDocument
 from chaosctl.reports.html.search_page import Header, Table, render_search_page, write_run_page
 from chaosctl.reports.html.sweep_page import failed_runs, failures_table, undecided_table
 from chaosctl.reports.searches import verify_text
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
 
 

@@ -6,8 +6,8 @@ has what they share: the headline, and the metrics that they show by default.
 
 from typing import NamedTuple
 
-from chaosctl.reports.formatting import as_expected_note
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.formatting import as_expected_note
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
 CLIENT_METRICS = (

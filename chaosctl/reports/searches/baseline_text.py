@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
-from chaosctl.reports.commands import run_command
-from chaosctl.reports.formatting import (
+from chaosctl.reports.wording.commands import run_command
+from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     PHASE_LABELS,
     SLICE_LABELS,
@@ -26,7 +26,7 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     with_bounds,
 )
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 MAX_METRICS = 10

@@ -26,8 +26,8 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
-from chaosctl.reports.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_median, join_nonempty
 from chaosctl.reports.searches import CLIENT_METRICS, range_answer
+from chaosctl.reports.wording.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_median, join_nonempty
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4

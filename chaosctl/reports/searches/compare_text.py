@@ -36,7 +36,10 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
-from chaosctl.reports.formatting import (
+from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
+from chaosctl.reports.terminal import timeline
+from chaosctl.reports.terminal.parts import wrap_text
+from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     OF_CLIENT_TIME,
     PHASE_LABELS,
@@ -47,10 +50,7 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     with_deadline,
 )
-from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
-from chaosctl.reports.symbols import UNICODE, Symbols
-from chaosctl.reports.terminal import timeline
-from chaosctl.reports.terminal.parts import wrap_text
+from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, plural, printable

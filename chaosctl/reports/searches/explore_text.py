@@ -19,9 +19,9 @@ from collections.abc import Iterator
 from textwrap import fill
 
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
-from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.searches import Headline, search_headline
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.commands import rerun_command
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, printable
 

@@ -17,7 +17,7 @@ from chaosctl.analysis.history.files.search_documents import (
     TriedValue,
 )
 from chaosctl.experiment.suggestions import join_names
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_bounds, join_nonempty, span_text
+from chaosctl.reports.wording.formatting import PHASE_LABELS, SLICE_LABELS, format_bounds, join_nonempty, span_text
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import failure_rate_bound
 from chaosctl.support.text import printable, space_units

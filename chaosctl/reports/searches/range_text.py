@@ -17,11 +17,11 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import ColumnValue, ComparedMetric, CompareDocument, TriedValue
 from chaosctl.reports.ci import markdown
-from chaosctl.reports.formatting import format_bound, format_bounds, format_compared, join_nonempty
 from chaosctl.reports.searches import compare_text, range_answer
 from chaosctl.reports.searches.range_answer import threshold_name, value_text
-from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.reports.terminal.parts import wrap_text
+from chaosctl.reports.wording.formatting import format_bound, format_bounds, format_compared, join_nonempty
+from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.text import align_table, printable
 

@@ -17,7 +17,7 @@ simulation.
 from collections.abc import Iterator
 
 from chaosctl.analysis.history.files.search_documents import ShrinkDocument
-from chaosctl.reports.commands import rerun_command
+from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.support.text import printable
 
 MAX_ENTRIES = 6

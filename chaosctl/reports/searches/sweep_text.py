@@ -25,9 +25,15 @@ from typing import Any
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.formatting import CLIENT_KINDS, CLOSED_LOOP_NOTE, format_metric, join_nonempty, with_bounds
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.formatting import (
+    CLIENT_KINDS,
+    CLOSED_LOOP_NOTE,
+    format_metric,
+    join_nonempty,
+    with_bounds,
+)
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")

@@ -18,7 +18,7 @@ from textwrap import fill
 from chaosctl.analysis.history.files.search_documents import SweepDocument, VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline, sweep_text
 from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
 
 BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow syncs", "states")

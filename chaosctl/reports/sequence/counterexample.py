@@ -18,11 +18,11 @@ from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.notes import event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import answer_words, event_words, request_words, words_for
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 
 CAPTION = (

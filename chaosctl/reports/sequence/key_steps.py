@@ -1,6 +1,6 @@
 """Picks the steps of a scene that its pattern calls key steps, and labels them with the pattern's explanations.
 
-The outline of a run (reports/outline.py) tells these steps between the facts of the timeline.
+The outline of a run (reports/timeline/outline.py) tells these steps between the facts of the timeline.
 """
 
 from collections.abc import Iterator

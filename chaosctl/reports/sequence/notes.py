@@ -15,11 +15,11 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words
+from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
-from chaosctl.reports.fault_text import describe_with_times
 from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
+from chaosctl.reports.wording.fault_text import describe_with_times
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
 

@@ -24,7 +24,6 @@ from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
-from chaosctl.reports.milestones import Milestone, milestones_of
 from chaosctl.reports.sequence.threads import (
     Action,
     Emitted,
@@ -36,6 +35,7 @@ from chaosctl.reports.sequence.threads import (
     with_causes,
 )
 from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
+from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS
 
 # A scene shows only this many of each.

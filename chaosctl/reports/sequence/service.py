@@ -17,9 +17,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import first_seen_lost
+from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.words import request_words
-from chaosctl.reports.tables import overall_value
 
 MAX_FAULTS_OF_LOSS = 3
 """If more lie between a write and its read, the diagram cites only the likeliest."""

@@ -15,10 +15,10 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
-from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Row
 from chaosctl.reports.sequence.steps import Arrow, Note
-from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.support.text import printable
 
 MAX_SPACING = 26

@@ -14,16 +14,12 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports import tables
-from chaosctl.reports.commands import run_argument
-from chaosctl.reports.episodes import Episodes
-from chaosctl.reports.evidence import Explanation, explain_checks
-from chaosctl.reports.facts import MAX_FACTS, fact_rows
-from chaosctl.reports.formatting import time_text
-from chaosctl.reports.logs import merged_logs
-from chaosctl.reports.summary import summary_of
-from chaosctl.reports.symbols import Symbols, symbols_for
-from chaosctl.reports.tables import ResultLine
+from chaosctl.reports.details import tables
+from chaosctl.reports.details.evidence import Explanation, explain_checks
+from chaosctl.reports.details.logs import merged_logs
+from chaosctl.reports.details.tables import ResultLine
+from chaosctl.reports.details.unserved import unserved_tables
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.parts import (
     COLUMN_GAP,
     MAX_TEXT_WIDTH,
@@ -42,7 +38,11 @@ from chaosctl.reports.terminal.parts import (
     verdict_style,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
-from chaosctl.reports.unserved import unserved_tables
+from chaosctl.reports.timeline.episodes import Episodes
+from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows
+from chaosctl.reports.wording.commands import run_argument
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.text import plural, printable
 
 TIMELINE_STYLES = {"fault": "red", "axis": "dim"}

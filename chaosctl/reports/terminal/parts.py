@@ -15,15 +15,15 @@ from rich.padding import Padding
 from rich.table import Column, Table
 from rich.text import Text
 
-from chaosctl.reports.facts import LEFT_OUT
-from chaosctl.reports.formatting import join_nonempty, time_text
-from chaosctl.reports.logs import Quotes
-from chaosctl.reports.outline import Line, Outline
+from chaosctl.reports.details.logs import Quotes
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
-from chaosctl.reports.steps import StepRow
-from chaosctl.reports.summary import Summary
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.summary.summary import Summary
+from chaosctl.reports.timeline.facts import LEFT_OUT
+from chaosctl.reports.timeline.outline import Line, Outline
+from chaosctl.reports.timeline.steps import StepRow
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import shorten
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}

@@ -11,13 +11,13 @@ from rich.text import Text
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.reports.facts import fact_rows
-from chaosctl.reports.harm import failed_checks
+from chaosctl.reports.details.harm import failed_checks
+from chaosctl.reports.details.tables import problem_lines
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.summary import Summary, summary_of
-from chaosctl.reports.symbols import Symbols, symbols_for
-from chaosctl.reports.tables import problem_lines
+from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.terminal import parts
+from chaosctl.reports.timeline.facts import fact_rows
+from chaosctl.reports.wording.symbols import Symbols, symbols_for
 
 PASS_ROWS = 16
 """For a pass with one fault."""

@@ -21,9 +21,9 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
 from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
-from chaosctl.reports.fault_text import name_and_kind
-from chaosctl.reports.formatting import time_ticks
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.fault_text import name_and_kind
+from chaosctl.reports.wording.formatting import time_ticks
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
 MAX_LABEL_CHARS = 22

@@ -7,7 +7,7 @@ changes a few of its fields. Metrics are named `metric/phase` or `metric/phase/s
 import pytest
 
 from chaosctl.reports.searches import sweep_text
-from chaosctl.reports.symbols import ASCII
+from chaosctl.reports.wording.symbols import ASCII
 
 ALL_PASSED = {
     "experiment": "split",

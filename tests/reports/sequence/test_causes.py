@@ -7,10 +7,10 @@ import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
-from chaosctl.reports.facts import facts_of
+from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.states import states_at
 from chaosctl.reports.sequence.threads import Sent, entries_between
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of
 from tests.reports.sequence.test_sequence import rows_as_text

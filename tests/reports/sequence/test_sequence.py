@@ -13,7 +13,7 @@ from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, Rank
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
-from chaosctl.reports.symbols import ASCII, UNICODE
+from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from tests.conftest import quick_first
 from tests.reports.test_facts import BUILT_IN, Files
 

@@ -8,8 +8,8 @@ import re
 
 import pytest
 
-from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
 from chaosctl.reports.terminal.timeline import timeline
+from chaosctl.reports.wording.symbols import ASCII, UNICODE, symbols_for
 from tests.analysis.metrics.run_builder import RunBuilder
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from chaosctl.cli.topics import TOPICS
 from chaosctl.reports.html import page
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
 from tests.reports.terminal.test_screen import first_screen
 
 POINTS = {

@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.reports import tables
+from chaosctl.reports.details import tables
 from chaosctl.runner.cluster import members
 from chaosctl.runner.recording.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runner.runtimes.processes import Processes

@@ -6,7 +6,7 @@ from random import Random
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.searches.compare_answer import sentences
 from chaosctl.reports.searches.compare_text import render, render_markdown
-from chaosctl.reports.symbols import ASCII
+from chaosctl.reports.wording.symbols import ASCII
 from chaosctl.search.compare.document import as_document
 from tests.search.compare.test_compare import comparison_of, label, make_result
 

@@ -14,7 +14,7 @@ from chaosctl.analysis.history.files.search_documents import LabelPart, label_te
 from chaosctl.analysis.metrics.clients import Window
 from chaosctl.cli.app import app
 from chaosctl.reports.searches.compare_text import render, render_markdown
-from chaosctl.reports.symbols import ASCII, UNICODE
+from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns

@@ -18,7 +18,7 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load, load_file
 from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.reports.searches import explore_text
-from chaosctl.reports.symbols import ASCII
+from chaosctl.reports.wording.symbols import ASCII
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import judge_in_simulation

@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.reports.html.verify_page import verify_page
 from chaosctl.reports.searches import verify_text
-from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.verify import Verification

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.cli.running import run_one
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.call_filter import can_filter

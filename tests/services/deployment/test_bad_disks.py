@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.cli.running import run_one
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.errors import BadInput, MissingRequirement

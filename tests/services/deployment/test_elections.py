@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.connections import transport_of

@@ -14,8 +14,8 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
-from chaosctl.reports.limits import untested_notes
-from chaosctl.reports.steps import step_rows
+from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.linux.call_filter import can_filter

@@ -10,8 +10,8 @@ import pytest
 
 from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.running import run_one
-from chaosctl.reports.limits import untested_notes
-from chaosctl.reports.steps import step_rows
+from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.units import NS_PER_S

@@ -10,7 +10,7 @@ import pytest
 
 from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.cli.running import run_one
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.cli.running import run_one
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.call_filter import can_filter

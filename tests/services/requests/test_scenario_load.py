@@ -6,7 +6,7 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.analysis.history.events import events_of
 from chaosctl.cli.running import run_one
-from chaosctl.reports.limits import untested_notes
+from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import RunError
 

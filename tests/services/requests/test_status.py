@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.reports.fault_text import fault_clause
+from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import BadInput
 from tests.services.requests.test_labels import Run

@@ -16,10 +16,10 @@ from dataclasses import replace
 from enum import IntEnum, auto
 from typing import NamedTuple
 
-from chaosctl.reports.facts import Fact
-from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.diagram import Diagram, Row, Wall
 from chaosctl.reports.sequence.steps import Arrow, Note
+from chaosctl.reports.timeline.facts import Fact
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
 
 MAX_EQUAL_ARROWS = 3

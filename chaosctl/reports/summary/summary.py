@@ -21,22 +21,22 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.experiment.system_text import system_text
-from chaosctl.reports.answers import consistency_row, downtime_row, fault_row
-from chaosctl.reports.commands import rerun_command, run_argument
-from chaosctl.reports.episodes import Episodes, episodes_of
-from chaosctl.reports.facts import Fact, facts_of
-from chaosctl.reports.formatting import (
+from chaosctl.reports.details.limits import blind_spots, not_checked, not_tried, untested_notes
+from chaosctl.reports.details.logs import Quotes, quotes_of
+from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.summary.answers import consistency_row, downtime_row, fault_row
+from chaosctl.reports.summary.reasons import doubts_of, is_fixed, reasons_of, remarks_of
+from chaosctl.reports.summary.rows import Row, metric_rows
+from chaosctl.reports.timeline.episodes import Episodes, episodes_of
+from chaosctl.reports.timeline.facts import Fact, facts_of
+from chaosctl.reports.timeline.outline import Outline, outline_of
+from chaosctl.reports.wording.commands import rerun_command, run_argument
+from chaosctl.reports.wording.formatting import (
     as_expected_note,
     first_paragraph,
     join_nonempty,
 )
-from chaosctl.reports.limits import blind_spots, not_checked, not_tried, untested_notes
-from chaosctl.reports.logs import Quotes, quotes_of
-from chaosctl.reports.outline import Outline, outline_of
-from chaosctl.reports.reasons import doubts_of, is_fixed, reasons_of, remarks_of
-from chaosctl.reports.rows import Row, metric_rows
-from chaosctl.reports.sequence.diagram import Diagram
-from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.support.text import abbreviate, printable
 
 NO_CHECK_FAILED = "no check failed"

@@ -15,7 +15,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
-from chaosctl.reports.formatting import time_text
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3

@@ -24,12 +24,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.reports.evidence import MAX_FINDINGS
-from chaosctl.reports.facts import facts_of, roles_at
-from chaosctl.reports.fault_text import fault_clause
-from chaosctl.reports.formatting import join_nonempty, time_text
-from chaosctl.reports.harm import blamed_faults, failed_checks
-from chaosctl.reports.steps import (
+from chaosctl.reports.details.evidence import MAX_FINDINGS
+from chaosctl.reports.details.harm import blamed_faults, failed_checks
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.timeline.facts import facts_of, roles_at
+from chaosctl.reports.timeline.steps import (
     StepRow,
     calls_between,
     effect_text,
@@ -39,7 +38,8 @@ from chaosctl.reports.steps import (
     step_headings,
     step_row,
 )
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.wording.fault_text import fault_clause
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 

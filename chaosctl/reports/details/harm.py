@@ -32,9 +32,9 @@ from chaosctl.analysis.verdict.blame import (
 )
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.formatting import format_rounded, join_nonempty
+from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.scene import scene_of_failure
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.wording.formatting import format_rounded, join_nonempty
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 

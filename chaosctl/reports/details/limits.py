@@ -24,8 +24,8 @@ from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.decide import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash, Disk
-from chaosctl.reports.fault_text import describe_damage
-from chaosctl.reports.steps import ineffective_faults
+from chaosctl.reports.timeline.steps import ineffective_faults
+from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 

@@ -22,8 +22,8 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.reports.formatting import join_nonempty
-from chaosctl.reports.outages import outage_text
+from chaosctl.reports.timeline.outages import outage_text
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 

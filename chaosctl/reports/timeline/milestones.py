@@ -14,9 +14,9 @@ from chaosctl.analysis.history.choices import first_choices
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.events import node_events
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
+from chaosctl.reports.wording.formatting import join_nonempty
 
 
 class Milestone(NamedTuple):

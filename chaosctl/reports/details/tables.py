@@ -25,7 +25,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredMetric, Measure
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
-from chaosctl.reports.formatting import (
+from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
     SLICE_LABELS,

@@ -28,13 +28,13 @@ from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.commands import run_argument
-from chaosctl.reports.fault_text import describe_damage, describe_ineffective, fault_clause
-from chaosctl.reports.formatting import join_nonempty, span_text, time_text
-from chaosctl.reports.milestones import milestones_of
-from chaosctl.reports.outages import clients_text, listed_outages, share_text
+from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.steps import NoteKind
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.timeline.milestones import milestones_of
+from chaosctl.reports.timeline.outages import clients_text, listed_outages, share_text
+from chaosctl.reports.wording.commands import run_argument
+from chaosctl.reports.wording.fault_text import describe_damage, describe_ineffective, fault_clause
+from chaosctl.reports.wording.formatting import join_nonempty, span_text, time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 

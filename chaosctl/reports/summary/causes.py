@@ -21,9 +21,9 @@ from chaosctl.analysis.history.files.node_logs import has_timed_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
-from chaosctl.reports.formatting import format_rounded
-from chaosctl.reports.promises import promise_advice, promise_without_crashes
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.summary.promises import promise_advice, promise_without_crashes
+from chaosctl.reports.wording.formatting import format_rounded
 from chaosctl.support.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)

@@ -16,7 +16,7 @@ from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.formatting import format_measured, join_nonempty
+from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.units import NS_PER_S
 
 

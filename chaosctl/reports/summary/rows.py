@@ -18,7 +18,9 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.experiment.model import SIDES
-from chaosctl.reports.formatting import (
+from chaosctl.reports.details.tables import overall_value, time_share_words, unit_of
+from chaosctl.reports.details.unserved import costly_default
+from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     PHASE_LABELS,
     bounds_text,
@@ -27,8 +29,6 @@ from chaosctl.reports.formatting import (
     format_rounded,
     join_nonempty,
 )
-from chaosctl.reports.tables import overall_value, time_share_words, unit_of
-from chaosctl.reports.unserved import costly_default
 from chaosctl.support.text import printable
 
 MAX_REGIONS = 6

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, cast
 
-from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.extensions import RESULT_KINDS
 from chaosctl.support.registry import load
 

@@ -14,16 +14,16 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
-from chaosctl.reports.causes import likely_causes
-from chaosctl.reports.formatting import (
+from chaosctl.reports.details.harm import failed_checks, fault_to_blame, lasting_slowness, loss_sentence
+from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
+from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
+from chaosctl.reports.summary.causes import likely_causes
+from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_bounds,
     format_measured,
     join_nonempty,
 )
-from chaosctl.reports.harm import failed_checks, fault_to_blame, lasting_slowness, loss_sentence
-from chaosctl.reports.refusals import refusals_note, undeclared_status_hints
-from chaosctl.reports.tables import threshold_name, time_share_words, unit_of
 from chaosctl.support.text import plural
 
 MAX_REASONS = 3

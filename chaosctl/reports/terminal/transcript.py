@@ -29,9 +29,9 @@ from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.fault_text import affected_nodes, name_and_kind
-from chaosctl.reports.formatting import join_nonempty
-from chaosctl.reports.summary import summary_of
+from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_S
 

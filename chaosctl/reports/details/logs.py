@@ -29,9 +29,9 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, first_exit_ns, last_fault_before
-from chaosctl.reports.fault_text import describe_fault
-from chaosctl.reports.formatting import time_text
-from chaosctl.reports.harm import failed_checks, fault_to_blame, first_loss
+from chaosctl.reports.details.harm import failed_checks, fault_to_blame, first_loss
+from chaosctl.reports.wording.fault_text import describe_fault
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S

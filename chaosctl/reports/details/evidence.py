@@ -24,12 +24,12 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
-from chaosctl.reports.commands import run_argument
-from chaosctl.reports.fault_text import list_active_faults
-from chaosctl.reports.formatting import first_paragraph, join_nonempty, time_text
-from chaosctl.reports.harm import failed_checks
+from chaosctl.reports.details.harm import failed_checks
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
+from chaosctl.reports.wording.commands import run_argument
+from chaosctl.reports.wording.fault_text import list_active_faults
+from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS

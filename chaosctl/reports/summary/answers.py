@@ -15,13 +15,13 @@ from chaosctl.analysis.history.files.findings import Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.verdict.blame import action_behind
-from chaosctl.reports.facts import roles_at
-from chaosctl.reports.fault_text import fault_clause, time_phrase
-from chaosctl.reports.formatting import format_measured, join_nonempty
-from chaosctl.reports.harm import blamed_faults, doubled_count, failed_checks
-from chaosctl.reports.outages import downtime_notes, downtime_phrases
-from chaosctl.reports.rows import Row, row_of, threshold_on
-from chaosctl.reports.tables import overall_value
+from chaosctl.reports.details.harm import blamed_faults, doubled_count, failed_checks
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.summary.rows import Row, row_of, threshold_on
+from chaosctl.reports.timeline.facts import roles_at
+from chaosctl.reports.timeline.outages import downtime_notes, downtime_phrases
+from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
+from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.text import printable
 
 MAX_PHRASES = 2

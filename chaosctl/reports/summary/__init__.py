@@ -1,0 +1,1 @@
+"""What a report says first. Start with `summary.py`, which puts the other modules together."""

@@ -1,0 +1,1 @@
+"""How all reports write numbers, faults, commands and signs."""
