@@ -98,7 +98,7 @@ baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the
 soak: $(VENV)/.developer  ## 2,000 seeds of each pattern under random faults. Resumes after an interrupt.
 	status=0; for each in $$($(BIN)/python -c 'from chaosctl.patterns import PATTERNS; print(*PATTERNS)'); do \
 		file=tests/soak/$$each.toml; [ -e $$file ] || file=tests/soak/any.toml; \
-		$(BIN)/chaosctl sweep --swarm --seeds $(SEEDS) --set system.pattern=$$each $$file || status=1; \
+		$(BIN)/chaosctl explore --seeds $(SEEDS) --set system.pattern=$$each $$file || status=1; \
 	done; exit $$status
 
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.

@@ -1,4 +1,4 @@
-"""How soon does `sweep --swarm` find known slips of Raft and Viewstamped Replication?
+"""How soon does `explore` find known slips of Raft and Viewstamped Replication?
 
 Each search has one worker, begins at seed 0, and has a file that names only the pattern and its slip. A failure counts
 only if the correct protocol does not fail under the same faults.

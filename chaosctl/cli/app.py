@@ -36,8 +36,8 @@ COMMAND_GROUPS = {
         "test": CommandEntry("test:try_node", "Test a program that speaks the Maelstrom protocol."),
     },
     "Search for failures": {
-        "sweep": CommandEntry("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
-        "explore": CommandEntry("explore:explore", "Test your application or a pattern with every single fault."),
+        "sweep": CommandEntry("sweep:sweep", "Repeat your faults with many seeds, and show how results spread."),
+        "explore": CommandEntry("explore:explore", "Search any system for bugs, with faults that chaosctl chooses."),
         "verify": CommandEntry("verify:verify", "Model-check a pattern: try every order of events in a small run."),
         "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
         "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
@@ -52,15 +52,6 @@ COMMANDS = {
     "node": CommandEntry("node:node", "Run one node of a pattern on stdin and stdout."),
 }
 """Every command. `--help` leaves out `node`, which only other tools call."""
-
-SEARCHES_HELP = """\
-Which search to use:
-  sweep          any system: how often do the faults of your file break it?
-  sweep --swarm  a pattern: is there a bug that takes many faults to show?
-  run --time     a service: is there a bug that takes many faults to show?
-  explore        an application or a pattern: does it survive each fault?
-  verify         a pattern: does any order of a few events break it?
-"""
 
 EXIT_CODES_HELP = """\
 Exit codes:
@@ -114,7 +105,6 @@ class LazyCommandGroup(TyperGroup):
             formatter.write(f"{title}:\n")
             for name, entry in commands.items():
                 formatter.write(f"  {name:<{width}}  {entry.short_help}\n")
-        formatter.write(SEARCHES_HELP)
         _write_options(self, ctx, formatter)
 
 

@@ -1,4 +1,4 @@
-"""Saves, reads and compares baselines for `report --save-baseline`, `run --baseline` and `sweep --baseline`.
+"""Saves, reads and compares baselines for `report --save-baseline` and `run --baseline`.
 
 A baseline is a file with the results of simulating an experiment with fixed seeds. Repeating these simulations later
 shows whether a change made the system worse.

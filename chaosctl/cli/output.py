@@ -68,7 +68,7 @@ def save_search(results: Path, experiment: str, command: str, document: object, 
     from chaosctl.analysis.history.files.origin import read_origin, write_origin  # noqa: PLC0415 - slow to import.
 
     path = folder.safe_join(results, safe_name(experiment), command)
-    own_files = (f"{command}.json", folder.BASELINE_FILE, folder.ORIGIN_FILE)
+    own_files = (f"{command}.json", folder.ORIGIN_FILE)
     with converting_errors(folder=path):
         if (earlier := read_origin(path)) is not None:
             aside = folder.safe_join(path.parent, f"{command}-{earlier.digest}")

@@ -23,6 +23,7 @@ def replay(
     """Repeat a recorded simulation and compare the results.
 
     RUN is a run folder, or an experiment name for its newest run. chaosctl shows the first difference, if any.
+    If the pattern is not deterministic, it also names the first random choice that differs.
 
     Example: chaosctl replay raft-election/leader-crash
     """

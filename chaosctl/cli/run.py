@@ -2,10 +2,9 @@
 
 All files are validated before the first one runs. After that, an error in one experiment does not stop the others,
 but Ctrl-C does. With --baseline, each experiment is also compared with its saved results: see `baselines.py`.
-With --time, each experiment is a series of runs: see `series.py`.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -18,7 +17,7 @@ from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.analysis.history.files.stored_run import read_results, read_run
 from chaosctl.cli import report_error_to_github
-from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, parse_seconds
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, print_notice, report_to_github, stdout_symbols
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_comparison, print_run
@@ -29,7 +28,6 @@ from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
-from chaosctl.runner.result import RunResult, SavedRun
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
 from chaosctl.support.masking import mask
 
@@ -50,14 +48,6 @@ Slowdown = Annotated[
         "Default: chosen automatically.",
     ),
 ]
-RunTime = Annotated[
-    str | None,
-    typer.Option(
-        "--time",
-        metavar="TIME",
-        help="After a service's first run, go on with random faults for this long, such as 10m. Stops at a failure.",
-    ),
-]
 
 SUGGESTED_TIME = "10m"
 
@@ -67,7 +57,6 @@ def run(
     *,
     simulate: Simulate = False,
     seed: Seed = None,
-    seconds: RunTime = None,
     slowdown: Slowdown = None,
     overrides: Overrides = None,
     baseline: WithBaseline = False,
@@ -90,8 +79,6 @@ def run(
         has_summary = len(experiments) > 1 and not (as_json or quiet)
         printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
         longer_commands: dict[str, str] = {}
-        if seconds is not None and (dask or baseline):
-            raise BadInput("--time: cannot be combined with --dask or --baseline.")
         if dask:
             if simulate or slowdown or verbose:
                 raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
@@ -105,12 +92,9 @@ def run(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            if seconds is not None:
-                time_s = _require_series_possible(plans, experiments, seconds)
-                runs = [partial(_run_series, plan, time_s, run_here, printer) for plan in plans]
             options = ["--time", SUGGESTED_TIME, *(word for each in overrides or [] for word in ("--set", each))]
             longer_commands = {
-                name: run_command(name, *mask(options), results=results)
+                name: run_command(name, *mask(options), results=results, command="explore")
                 for name, plan in zip(experiments, plans, strict=True)
                 if plan.subject.has_default_plan
             }
@@ -135,7 +119,7 @@ def run(
 
             if baseline and not result.interrupted:
                 codes.append(_show_with_baseline(result.folder, baselines[name], results, printer))
-            elif seconds is None:  # A series has shown itself.
+            else:
                 printer.show(result.folder, longer_commands.get(name, ""))
             command.errors.pop(name, None)
             printer.finish(name, result.folder)
@@ -200,41 +184,6 @@ class _RunPrinter:
             screen.ExperimentSummary.without_run(name, "not started", is_interrupted=True) for name in skipped_names
         ]
         screen.render_summary([*self.summaries, *skipped], full.standard_console())
-
-
-def _require_series_possible(plans: list[Plan], names: Sequence[str], seconds: str) -> float:
-    """Return the value of --time in seconds. Raises BadInput if it is invalid, or does not apply to all plans."""
-    from chaosctl.services.series import require_drawn_steps  # noqa: PLC0415 - other runs need no services.
-
-    time_s = parse_seconds("--time", seconds)
-    for name, plan in zip(names, plans, strict=True):
-        require_drawn_steps(plan, name)
-    return time_s
-
-
-def _run_series(plan: Plan, time_s: float, run_here: Callable[[Plan], RunResult], printer: _RunPrinter) -> SavedRun:
-    """Run and show one experiment with --time. Return the exit code of all its runs, with the one that explains it."""
-    from chaosctl.cli.series import run_series, summary_of  # noqa: PLC0415 - other runs need no services.
-    from chaosctl.services.series import Series  # noqa: PLC0415 - likewise.
-
-    def run_and_print_json(plan: Plan) -> RunResult:
-        result = run_here(plan)
-        if printer.as_json:  # Now, because the folder of a passed run does not stay.
-            printer.show(result.without_rows().folder)
-        return result
-
-    series = Series(plan, time_s)
-    run_series(series, run_and_print_json, say=(lambda _line: None) if printer.quiet else print_notice)
-    folder, sweep = series.finish(), series.sweep
-    has_summary = len(sweep.results) > 1 and not sweep.has_failed
-    if not printer.as_json and (printer.show_all or not has_summary):
-        printer.show(folder)
-    if has_summary:
-        summary = summary_of(series, folder)
-        typer.echo(summary.partition("\n")[0] if printer.quiet else summary, err=printer.as_json)
-    elif not (sweep.has_failed or sweep.is_interrupted):
-        print_notice("--time: the first run has left no time for drawn steps. Allow more.")
-    return SavedRun(folder, sweep.exit_code, sweep.is_interrupted)
 
 
 def _show_with_baseline(folder: Path, saved: "SavedBaseline", results: Path, printer: _RunPrinter) -> ExitCode:

@@ -197,11 +197,11 @@ class Pattern:
     invariants: tuple[Invariant, ...] = ()
     """Rules that must hold after every step of a node. Each is a check: `def one_leader` is called "one-leader"."""
     tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
-    """The faults under which it claims to pass its checks. `sweep --swarm` brings no others."""
+    """The faults under which it claims to pass its checks. `explore` brings no others."""
     ordered_links: bool = False
     """Whether it relies on links that keep their order, as chain replication does. This sets `network.ordered`."""
     swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
-    """Values that `sweep --swarm` tries for keys that the file leaves open: `{"system.options.batch": [1, 200]}`."""
+    """Values that `explore` tries for keys that the file leaves open: `{"system.options.batch": [1, 200]}`."""
 
     def __post_init__(self) -> None:
         if unknown := [name for name in self.tolerates if name not in get_args(Tolerated)]:

@@ -40,5 +40,5 @@ def default_generator(_purpose: str, seed: int) -> Random:
 generator_factory: Callable[[str, int], Random] = default_generator
 """Creates every generator from its purpose and seed.
 
-The determinism check, which tests that a seed always gives the same run, replaces it to trace each random number.
+`replay`, which tests that a seed always gives the same run, replaces it to trace each random number.
 """

@@ -16,13 +16,13 @@ from chaosctl.support.units import NS_PER_MS
 DEFAULT_RESULTS = Path("results")
 
 
-def run_command(file: str | Path, *options: str, results: Path) -> str:
+def run_command(file: str | Path, *options: str, results: Path, command: str = "run") -> str:
     """Return a shell command that runs an experiment, and records the run below `results`."""
     arguments = list(options)
     if results != DEFAULT_RESULTS:
         arguments += ["--results", str(results)]
     arguments.append(str(file))
-    return "chaosctl run " + " ".join(map(shell_argument, arguments))
+    return f"chaosctl {command} " + " ".join(map(shell_argument, arguments))
 
 
 def rerun_command(file: str | Path, *options: str) -> str:

@@ -79,7 +79,7 @@ class Story(msgspec.Struct, frozen=True):
     blamed_step: str = ""
     """The name in `steps` of the one after which the damage appeared."""
     reproduce_command: str = ""
-    """Runs the steps up to the one that caused the failure, if `run --time` has saved them."""
+    """Runs the steps up to the one that caused the failure, if `explore` has saved them."""
 
     @property
     def tone(self) -> str:

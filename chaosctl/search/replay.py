@@ -2,14 +2,22 @@
 
 A simulation depends only on its experiment, its seed and the code. So a difference means that the code has changed,
 which the versions in run.json show, or that the run is not deterministic.
+
+To expose the latter, the run is repeated three times: in this process; in a new one, where sets have another order and
+objects other addresses; and here again, where the first run may have left something behind. The repetitions also log
+each random choice, because the first that differs points to the cause. madsim checks determinism in a similar way.
 """
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
+from random import Random
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, TextIO
 
 from chaosctl.analysis.history.files.folder import (
     EVENTS_FILE,
@@ -21,16 +29,21 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.log_files import read_lines
 from chaosctl.analysis.history.files.stored_run import read_run, read_steps
+from chaosctl.node import seeds
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
+from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.verify.counterexample import write_run
 from chaosctl.search.verify.scope import Scope
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, RunError
 
 COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
 """The files that depend only on experiment, seed and code. If several diverge at the same time, the first one wins."""
+
+DRAWS_FILE = "random choices"
+"""Only a repetition has it. Each line is a drawn number with its purpose."""
 
 
 @dataclass(frozen=True)
@@ -69,22 +82,67 @@ def replay(folder: Path) -> Replay:
     if run.recording.is_interrupted:
         raise BadInput(f"{folder}: was interrupted, so a whole run would differ from it. Run the experiment again.")
 
-    plan = make_plan(experiment, int(metadata["seed"]))
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
+        first = _repeat(folder, Path(results, "first"))
+        new_process = Pool(partial(_repeat, folder), workers=1, environment={"PYTHONHASHSEED": "random"})
+        [(_, second)] = new_process.run([Path(results, "second")])
+        if isinstance(second, JobFailure):
+            raise RunError(f"{folder}: could not be repeated in a new process: {second.reason}")
+        third = _repeat(folder, Path(results, "third"))
+
+        draw = _first_divergence(DRAWS_FILE, first, second) or _first_divergence(DRAWS_FILE, first, third)
+        by_file = (_first_divergence(name, folder, each) for each in (first, second, third) for name in COMPARED_FILES)
+        # One difference causes more in other files, so the earliest in simulated time is closest to the cause.
+        earliest = min(filter(None, by_file), key=lambda divergence: divergence.time_ns, default=draw)
+        reasons = _possible_causes(metadata, json.loads((first / RUN_FILE).read_bytes())) if earliest else []
+    if draw:
+        reasons.append(f"random choice {draw.line} differs between replays: {draw.recorded}, then {draw.replayed}")
+    return Replay(earliest, reasons)
+
+
+def _repeat(folder: Path, results: Path) -> Path:
+    """Simulate the run in `folder` again, and return its new folder below `results`."""
+    run = read_run(folder)
+    plan = make_plan(recorded_experiment(run), int(run.metadata["seed"]))
+    draws = results.with_suffix(".draws")
+    with draws.open("w", encoding="utf-8") as log, _logging_draws(log):
         if run.recording.info.is_counterexample:
-            replay_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), Path(results))
+            new_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), results)
         else:
-            replayed = run_in_simulation(plan, Path(results)).without_rows()
+            replayed = run_in_simulation(plan, results).without_rows()
             if replayed.interrupted:  # The missing rest is no divergence.
                 raise KeyboardInterrupt
-            replay_folder = replayed.folder
-        by_file = (_first_divergence(name, folder, replay_folder) for name in COMPARED_FILES)
-        divergences = [divergence for divergence in by_file if divergence is not None]
-        if not divergences:
-            return Replay(None, [])
-        # One difference causes more in other files, so the earliest in simulated time is closest to the cause.
-        earliest = min(divergences, key=lambda divergence: divergence.time_ns)
-        return Replay(earliest, _possible_causes(metadata, json.loads((replay_folder / RUN_FILE).read_bytes())))
+            new_folder = replayed.folder
+    draws.rename(new_folder / DRAWS_FILE)
+    return new_folder
+
+
+@contextmanager
+def _logging_draws(log: TextIO) -> Iterator[None]:
+    """Make the random generators that are created in this context write their draws to `log`."""
+
+    class LoggingRandom(Random):
+        """All other methods of `Random` call one of these two."""
+
+        def __init__(self, purpose: str, seed: int) -> None:
+            super().__init__(seed)
+            self._purpose = purpose
+
+        def random(self) -> float:
+            value = super().random()
+            log.write(f"{self._purpose} draws {value}\n")
+            return value
+
+        def getrandbits(self, k: int, /) -> int:
+            value = super().getrandbits(k)
+            log.write(f"{self._purpose} draws {value}\n")
+            return value
+
+    seeds.generator_factory = LoggingRandom
+    try:
+        yield
+    finally:
+        seeds.generator_factory = seeds.default_generator
 
 
 def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:
@@ -119,5 +177,5 @@ def _possible_causes(recorded: dict[str, Any], replayed: dict[str, Any]) -> list
     if not recorded.get("complete"):
         reasons.append("the recorded run did not finish")
     if not reasons:
-        reasons.append("code and versions are the same. To find the cause, run `chaosctl sweep --check-determinism`")
+        reasons.append("code and versions are the same, so more than the seed decides, such as the order of a set")
     return reasons

@@ -1,6 +1,6 @@
 """One run as a job for a worker: an experiment and a seed go in, and a small result comes out.
 
-Sweeps, baselines and comparisons are made of such jobs. There are three ways to run one:
+Sweeps, explorations, baselines and comparisons are made of such jobs. There are three ways to run one:
 
 - `run_seed` simulates it in memory. It writes no files, because the seed can reproduce the run later.
 - `record_seed` does reproduce it, into a folder, when a user wants a report of that seed.
@@ -30,7 +30,9 @@ from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_drawn, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects.subject import Subject
-from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.pool import simulation_pool
+from chaosctl.search.pool.local import JobFailure, JobRunner
+from chaosctl.search.schedules import FaultDurations, Schedule, with_schedule
 from chaosctl.search.swarm import draw_experiment
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
@@ -50,12 +52,19 @@ class SeedJob:
     """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
     fixed_keys: tuple[str, ...] = ()
     """See `draw_experiment`."""
+    schedule: Schedule | None = None
+    """The placed faults that replace those of the experiment. Empty for a run without faults."""
+
+    @property
+    def has_chosen_faults(self) -> bool:
+        return self.swarm or self.schedule is not None
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
     """The summary of one run, and a line of a sweep's log. `name=` gives a field's key in that log."""
 
     seed: int
+    schedule: Schedule | None = None
     verdict: str
     """One of pass, fail, unknown and RUN_ERROR_VERDICT."""
     as_expected: bool
@@ -88,7 +97,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:
-        """Return the verdict and metrics of a run. The counts and times, which only sweeps need, stay 0."""
+        """Return the verdict and metrics of a run. What only sweeps need, such as the times, stays 0."""
         verdict = run.verdict
         values = dict(_values_by_key(run.metrics))
         return cls(
@@ -104,15 +113,23 @@ class SeedResult(msgspec.Struct, kw_only=True):
             upper_bounds={key: value.upper_bound for key, value in values.items() if value.bounds},
             is_disturbed=bool(verdict.disturbance),
             is_complete=run.recording.complete,
+            faults=dict(Counter(row.kind for row in run.recording.faults if row.phase == "healed" and row.touched)),
             folder=str(run.folder or ""),
         )
 
     @classmethod
-    def of_error(cls, seed: int, error: RunError) -> Self:
+    def of_error(cls, seed: int, error: RunError, schedule: Schedule | None = None) -> Self:
         # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times
         # differ with each run. So every number becomes 0.
         cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
-        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
+        return cls(
+            seed=job.seed,
+            schedule=job.schedule,
+            verdict=RUN_ERROR_VERDICT,
+            as_expected=False,
+            why=str(error),
+            cause=cause,
+        )
 
 
 def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
@@ -124,9 +141,9 @@ def run_seed(job: SeedJob) -> SeedResult:
     """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
     started = time.perf_counter()
     try:
-        run = simulate_drawn(plan_of(job)) if job.swarm else simulate_to_verdict(plan_of(job), None)
+        run = simulate_drawn(plan_of(job)) if job.has_chosen_faults else simulate_to_verdict(plan_of(job), None)
     except RunError as error:
-        return SeedResult.of_error(job.seed, error)
+        return SeedResult.of_error(job.seed, error, job.schedule)
     return _summarize_run(job, run, time.perf_counter() - started)
 
 
@@ -152,6 +169,13 @@ class ProcessRunner:
             yield job, _summarize_run(job, run, time.perf_counter() - started)
 
 
+def workers_for(plan: Plan, results: Path, dask: str | None, count: int | None) -> JobRunner[SeedJob, SeedResult]:
+    """Return a pool for the jobs of a plan that can be simulated, and otherwise a `ProcessRunner`."""
+    if plan.subject.default_runtime == "simulation":
+        return simulation_pool(run_seed, dask, count)
+    return ProcessRunner(results)
+
+
 def record_seed(job: SeedJob, results_folder: Path) -> RunResult:
     """Simulate a job into a new folder below `results_folder`."""
     return simulate_to_verdict(plan_of(job), results_folder)
@@ -162,6 +186,8 @@ def plan_of(job: SeedJob) -> Plan:
     experiment = _load(job.experiment_toml)
     if job.swarm:
         experiment = draw_experiment(experiment, job.seed, job.fixed_keys)
+    if job.schedule is not None:
+        experiment = with_schedule(experiment, job.schedule, FaultDurations.of(experiment))
     return make_plan(experiment, job.seed)
 
 
@@ -181,15 +207,20 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
-    missed = _missed_steps(run.plan.subject, event_counts) if job.swarm else {}
-    if missed and "system.pattern" in job.fixed_keys:  # Other seeds have another pattern.
+    missed = (
+        _missed_steps(run.plan.subject, event_counts) if job.has_chosen_faults and recording.info.is_simulated else {}
+    )
+    if missed and "system.pattern" in (
+        *job.fixed_keys,
+        *run.plan.experiment.swarm,
+    ):  # Other seeds have another pattern.
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
-    if job.swarm and result.verdict == "unknown" and not result.is_suspected:
+    if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:
         result.why = result.why.partition(". ")[0]  # The rest is advice on a file that the user has not written.
     return msgspec.structs.replace(
         result,
-        faults=dict(Counter(row.kind for row in recording.faults if row.phase == "healed" and row.touched)),
+        schedule=job.schedule,
         leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
         missed=missed,
         simulated_s=recording.info.end_ns / NS_PER_S,

@@ -8,24 +8,31 @@ differ when the run ends. Its verdict is unknown. Other seeds are unknown for ha
 nothing. A sweep tolerates a few of those, but never a suspected seed.
 
 `sweep` runs the seeds and returns a `Sweep`, which decides the exit code. `as_document` turns that into JSON.
+`explore` fills the same `Sweep` with runs whose faults chaosctl has chosen.
 """
 
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
-from itertools import count
+from itertools import count, takewhile
 from pathlib import Path
 from typing import Any, get_args
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import SCHEMA_VERSION, safe_join, write_text
+from chaosctl.analysis.history.files.folder import (
+    EXPERIMENT_FILE,
+    REPRODUCTION_FILE,
+    SCHEMA_VERSION,
+    safe_join,
+    write_text,
+)
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
+from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
@@ -33,9 +40,10 @@ from chaosctl.node.pattern import Tolerated
 from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool.local import JobFailure, JobRunner
+from chaosctl.search.schedules import describe_schedule
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
-from chaosctl.search.swarm import Choices, fixed_keys_of, offers_of, stormed_pattern
+from chaosctl.search.swarm import Choices, fixed_keys_of, offers_of
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.text import safe_name
@@ -65,7 +73,11 @@ class SweepOptions:
     seconds: float | None = None
     until_fail: bool = False
     swarm: bool = False
-    """Whether each seed draws its own faults: see `swarm/`."""
+    """Whether chaosctl chooses the faults, as in `explore`. Each seed then draws its own."""
+
+    @property
+    def command(self) -> str:
+        return "explore" if self.swarm else "sweep"
 
     def seeds(self) -> Iterable[int]:
         if self.count is None:
@@ -94,6 +106,36 @@ class Sweep:
     is_interrupted: bool = False
     offers: Choices = field(default_factory=dict)
     """What a swarm varies besides the table `[swarm]`."""
+    single_fault_count: int = 0
+    """How many single faults there are, tried or not."""
+    is_series: bool = False
+    """Whether the first result is that of a default plan, and each unknown one that of a second attempt."""
+    notes: list[str] = field(default_factory=list)
+    """Sentences for the report, on what was not tried or not checked."""
+
+    @contextmanager
+    def until_interrupted(self) -> Iterator[None]:
+        """Let Ctrl-C end the block, and keep the results so far."""
+        try:
+            yield
+        except KeyboardInterrupt:
+            self.is_interrupted = True
+
+    def ends_at(self, result: SeedResult | JobFailure) -> bool:
+        """Return whether no run follows this result. A search for an expected failure goes on after another one."""
+        if self.options.swarm and isinstance(result, SeedResult) and result.verdict == "fail":
+            return result.as_expected or self.experiment.expect.verdict != "fail"
+        return self.options.until_fail and _is_failure(result)
+
+    @property
+    def deciding_results(self) -> list[SeedResult]:
+        """The runs of which enough need a verdict: the seeds, or without any the single faults.
+
+        Counted together, thousands of quick single faults would hide that no seed had a verdict.
+        """
+        if self.options.count == 0:
+            return [result for result in self.results if result.schedule]
+        return [result for result in self.results if result.schedule is None]
 
     def add(self, seed: int, result: SeedResult | JobFailure) -> None:
         """Add the result of a seed. Raises RunError if most seeds crash their worker."""
@@ -128,8 +170,8 @@ class Sweep:
     def progress(self) -> str:
         """One line for the progress display."""
         new_seeds = len(self.results) - self.resumed_count  # The resumed ones took none of this sweep's time.
-        speed = f"{new_seeds / self.wall_s:,.1f} seeds/s, {self.simulated_s / self.wall_s:,.0f} simulated s per second"
-        return f"{self.experiment.name}: {len(self.results):,} seeds, {self.failure_count:,} failures; {speed}"
+        speed = f"{new_seeds / self.wall_s:,.1f} runs/s, {self.simulated_s / self.wall_s:,.0f} simulated s per second"
+        return f"{self.experiment.name}: {len(self.results):,} runs, {self.failure_count:,} failures; {speed}"
 
     def failure_groups(self) -> dict[str, list[SeedResult]]:
         """Group the failures by the checks that they violate, the largest group first."""
@@ -154,26 +196,27 @@ class Sweep:
         Simulations need no rate, because a failing seed fails every time.
         """
         failures = len(self.with_verdict("fail"))
-        if failures == 0 or subject_of(self.experiment).default_runtime == "simulation":
+        if failures == 0 or self.options.swarm or subject_of(self.experiment).default_runtime == "simulation":
             return None
         return failure_rate_interval(failures, runs=len(self.with_verdict("pass", "fail")))
 
     def unknown_reasons(self) -> list[str]:
         """Return the reasons why the sweep cannot pass even if no seed failed."""
-        total = len(self.results)
+        noun = "run" if self.is_series else "single fault" if self.options.count == 0 else "seed"
+        if suspected := self.suspected_seeds:
+            share = f"{len(suspected):,} of {len(self.results):,} {'runs' if self.options.swarm else 'seeds'}"
+            return [f"{share} may have found a bug, first seed {min(suspected)}"]
+        total = len(self.deciding_results)
         if total == 0:
             limit = "" if self.options.seconds is None or self.is_interrupted else f" within {self.options.seconds:g} s"
-            return [f"No seed finished{limit}"]
+            return [f"No {noun} finished{limit}"]
 
-        reasons = []
-        suspected = self.suspected_seeds
-        unknown = len(self.with_verdict("unknown"))
-        allowed = MAX_UNKNOWN_SHARE_OF_SWARM if self.options.swarm else MAX_UNKNOWN_SHARE
-        if suspected:
-            reasons.append(f"{len(suspected):,} of {total:,} seeds may have found a bug, first seed {min(suspected)}")
-        elif unknown > allowed * total and self.experiment.expect.verdict != "unknown":
-            reasons.append(f"{unknown:,} of {total:,} seeds are unknown, more than the allowed {allowed:.0%}")
-        return reasons
+        unknown = sum(result.verdict == "unknown" for result in self.deciding_results)
+        allowed = 0 if self.is_series else MAX_UNKNOWN_SHARE_OF_SWARM if self.options.swarm else MAX_UNKNOWN_SHARE
+        if unknown <= allowed * total or self.experiment.expect.verdict == "unknown":
+            return []
+        rule = f"more than the allowed {allowed:.0%}" if allowed else "also when repeated"
+        return [f"{unknown:,} of {total:,} {noun}s are unknown, {rule}"]
 
     def never_occurred(self) -> dict[str, list[str]]:
         """Return the messages, events and points that no seed of a swarm has reached."""
@@ -202,7 +245,7 @@ class Sweep:
         """Judge an experiment that demonstrates a bug. The bug may be rare, so one seed that shows it is enough."""
         if any(result.as_expected for result in self.results):
             return ExitCode.PASSED
-        may_still_have_bug = self.suspected_seeds or not self.with_verdict("pass", "fail")
+        may_still_have_bug = self.suspected_seeds or all(each.verdict == "unknown" for each in self.deciding_results)
         return ExitCode.UNKNOWN if may_still_have_bug else ExitCode.REGRESSED
 
 
@@ -214,9 +257,9 @@ class SeedsLog:
     A header would not do, because parallel sweeps of two variants append to the same file.
     """
 
-    def __init__(self, results: Path, experiment: Experiment, *, swarm: bool) -> None:
-        self._path = safe_join(results, safe_name(experiment.name), "sweep", SEEDS_FILE)
-        inputs = [source_digest(), swarm and fixed_keys_of(experiment), dump(experiment)]
+    def __init__(self, results: Path, experiment: Experiment, options: SweepOptions) -> None:
+        self._path = safe_join(results, safe_name(experiment.name), options.command, SEEDS_FILE)
+        inputs = [source_digest(), options.swarm and fixed_keys_of(experiment), dump(experiment)]
         self._digest = sha256(msgspec.json.encode(inputs)).hexdigest()[:16]
         self.earlier_results = self._intact_results()
 
@@ -240,12 +283,12 @@ class SeedsLog:
             lines = self._path.read_bytes().splitlines(keepends=True)
         except OSError:
             return []  # The log only saves time. If its path is unusable, writing reports that.
-        results = {}  # By seed: two equal sweeps in parallel both log each one.
+        results = {}  # Two equal sweeps in parallel both log each one.
         for line in lines:
             with suppress(msgspec.DecodeError, UnicodeDecodeError):
                 digest, result = msgspec.json.decode(line, type=tuple[str, SeedResult])
                 if digest == self._digest:
-                    results[result.seed] = result
+                    results[result.seed, result.schedule] = result
         return list(results.values())
 
     def _line(self, result: SeedResult) -> bytes:
@@ -266,30 +309,61 @@ def sweep(
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
-    offers = offers_of(experiment) if options.swarm else {}
-    log = SeedsLog(results_folder, experiment, swarm=options.swarm)
-    # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
-    is_simulated = subject_of(experiment).default_runtime == "simulation"
-    resumed = [result for result in log.earlier_results if is_simulated and options.includes(result.seed)]
-    state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed), offers=offers)
-    if options.until_fail and state.has_failed:
-        return state
+    state = Sweep(experiment, options)
+    with state.until_interrupted():
+        SweepRunner(state, workers, results_folder, progress).run_seeds()
+    return state
 
-    started = time.perf_counter()
-    jobs = seed_jobs(experiment, options, {result.seed for result in state.results})
-    try:
-        with closing(workers.run(jobs, options.seconds)) as finished_jobs:
-            for job, result in finished_jobs:
-                state.wall_s = time.perf_counter() - started
+
+class SweepRunner:
+    """Gives jobs to the workers and adds their results to `state`. It takes from the log what has run before."""
+
+    def __init__(
+        self, state: Sweep, workers: JobRunner[SeedJob, SeedResult], results: Path, progress: Callable[[Sweep], None]
+    ) -> None:
+        self.state = state
+        self._workers = workers
+        self._progress = progress
+        self._log = SeedsLog(results, state.experiment, state.options)
+        # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
+        is_simulated = subject_of(state.experiment).default_runtime == "simulation"
+        self._logged = self._log.earlier_results if is_simulated else []
+        state.offers = offers_of(state.experiment) if state.options.swarm else {}
+        self._started = time.perf_counter()
+
+    def run_seeds(self) -> None:
+        options = self.state.options
+        resumed = [result for result in self._logged if result.schedule is None and options.includes(result.seed)]
+        self._run(resumed, seed_jobs(self.state.experiment, options), options.seconds)
+
+    def run_schedules(self, jobs: Sequence[SeedJob], until_s: float | None) -> None:
+        """Run jobs with placed faults, until the sweep has taken `until_s` in all."""
+        schedules = {job.schedule for job in jobs}
+        self._run([result for result in self._logged if result.schedule in schedules], jobs, until_s)
+
+    def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], until_s: float | None) -> None:
+        state = self.state
+        state.results += resumed
+        state.resumed_count += len(resumed)
+        if state.job_failures or any(map(state.ends_at, state.results)):
+            return
+
+        def seconds_left() -> float | None:
+            return None if until_s is None else max(0.0, self._started + until_s - time.perf_counter())
+
+        finished = {(result.seed, result.schedule) for result in resumed}
+        new_jobs = (job for job in jobs if (job.seed, job.schedule) not in finished)
+        with closing(self._workers.run(takewhile(lambda _: seconds_left() != 0, new_jobs), seconds_left())) as answers:
+            for job, result in answers:
+                state.wall_s = time.perf_counter() - self._started
                 state.add(job.seed, result)  # Before logging, so that Ctrl-C cannot hide a logged result.
                 if isinstance(result, SeedResult):
-                    log.append(result)
-                progress(state)
-                if options.until_fail and _is_failure(result):
+                    self._log.append(result)
+                elif job.schedule is not None:  # The seed alone would not say which run it was.
+                    state.job_failures[job.seed] = f"{describe_schedule(job.schedule)}: {result.reason}"
+                self._progress(state)
+                if state.ends_at(result):
                     break
-    except KeyboardInterrupt:
-        state.is_interrupted = True
-    return state
 
 
 def keep_failures(state: Sweep, results_folder: Path) -> dict[str, Path]:
@@ -311,17 +385,9 @@ def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
     return _find_or_record_run(state, worst, results_folder)
 
 
-def seed_jobs(
-    experiment: Experiment, options: SweepOptions, finished_seeds: Set[int] = frozenset()
-) -> Iterator[SeedJob]:
-    """Yield a job for each seed that is not in `finished_seeds`, until the sweep's time is up."""
-    experiment_toml = dump(experiment)
-    started = time.perf_counter()
-    for seed in options.seeds():
-        if options.seconds is not None and time.perf_counter() - started > options.seconds:
-            return
-        if seed not in finished_seeds:
-            yield SeedJob(experiment_toml, seed, options.swarm, fixed_keys_of(experiment))
+def seed_jobs(experiment: Experiment, options: SweepOptions) -> Iterator[SeedJob]:
+    experiment_toml, fixed_keys = dump(experiment), fixed_keys_of(experiment)
+    return (SeedJob(experiment_toml, seed, options.swarm, fixed_keys) for seed in options.seeds())
 
 
 def _is_failure(result: SeedResult | JobFailure) -> bool:
@@ -333,7 +399,8 @@ def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) 
     """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results_folder`."""
     if result.folder:
         return Path(result.folder)
-    job = SeedJob(dump(state.experiment), result.seed, state.options.swarm, fixed_keys_of(state.experiment))
+    is_drawn = state.options.swarm and result.schedule is None
+    job = SeedJob(dump(state.experiment), result.seed, is_drawn, fixed_keys_of(state.experiment), result.schedule)
     folder = record_seed(job, results_folder).folder
     assert folder is not None, "a recorded run has a folder"
     return folder
@@ -343,7 +410,7 @@ def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) 
 
 
 def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocument:
-    """Return the document that `sweep --json` prints. `failure_folders` comes from `keep_failures`."""
+    """Return the document that `sweep` and `explore` print as JSON. `failure_folders` comes from `keep_failures`."""
     state.experiment.code.activate()  # Load the user's Python files: they define the units of the user's own metrics.
     code = state.exit_code
     new_seeds = len(state.results) - state.resumed_count
@@ -360,16 +427,16 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "swarm": state.options.swarm,
         "choices": state.experiment.swarm | {key: list(values) for key, values in state.offers.items()},
         "seeds": len(state.results) + len(state.job_failures),
+        "runs": dict(Counter(_kind_of_run(state, result) for result in state.results if state.options.swarm)),
+        "untried_single_faults": state.single_fault_count - sum(bool(result.schedule) for result in state.results),
+        "notes": state.notes,
         "earlier": state.resumed_count,
         "passed": len(state.with_verdict("pass")),
         "failed": len(state.with_verdict("fail")),
         "rate_below": state.rate_bound(),
         "rate_between": state.rate_interval(),
         "unknown_reasons": state.unknown_reasons(),
-        "groups": [
-            {"violates": name, "run": str(failure_folders.get(name, "")), **_seed_group(group)}
-            for name, group in state.failure_groups().items()
-        ],
+        "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
         "died": {str(seed): why for seed, why in sorted(state.job_failures.items())},
@@ -378,7 +445,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "never_occurred": state.never_occurred(),
         "not_tolerated": _not_tolerated(state),
         "ordered_links": _has_ordered_links(state),
-        "metrics": _metric_quantiles(state.results),
+        "metrics": {} if state.options.swarm else _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "client_kind": state.experiment.client_kind,
         "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.highlight],
@@ -401,15 +468,29 @@ def _has_ordered_links(state: Sweep) -> bool:
 
 
 def _not_tolerated(state: Sweep) -> list[str]:
-    pattern = stormed_pattern(state.experiment) if state.options.swarm else None
-    if pattern is None:
-        return []
-    implied = ["crash-minority"] if "crash-all" in pattern.tolerates else []
-    return [name for name in get_args(Tolerated) if name not in (*pattern.tolerates, *implied)]
+    subject = subject_of(state.experiment)
+    follows_claims = state.options.swarm and subject.default_runtime == "simulation"
+    return [name for name in get_args(Tolerated) if follows_claims and name not in subject.tolerates]
+
+
+def _kind_of_run(state: Sweep, result: SeedResult) -> str:
+    if result.schedule is not None:
+        return "a single fault" if result.schedule else "no fault"
+    return "the default plan" if state.is_series and result.seed == state.options.first_seed else "random faults"
+
+
+def _failure_group(violates: str, group: list[SeedResult], folders: Mapping[str, Path]) -> FailureGroup:
+    failures: FailureGroup = {**_seed_group(group), "violates": violates, "file": ""}
+    if folder := folders.get(violates):
+        name = REPRODUCTION_FILE if (folder / REPRODUCTION_FILE).exists() else EXPERIMENT_FILE
+        failures["run"], failures["file"] = str(folder), str(folder / name)
+    return failures
 
 
 def _seed_group(group: list[SeedResult]) -> SeedGroup:
-    return {"count": len(group), "why": group[0].why, "seeds": [result.seed for result in group]}
+    first, seeds = group[0], [result.seed for result in group]
+    fault = "" if first.schedule is None else describe_schedule(first.schedule)
+    return {"count": len(group), "why": first.why, "seeds": seeds, "fault": fault, "run": first.folder}
 
 
 def _groups_by_cause(results: list[SeedResult]) -> list[SeedGroup]:

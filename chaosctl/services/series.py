@@ -1,4 +1,4 @@
-"""The runs of `chaosctl run --time`: first the file as it is, and then runs with drawn steps until the time is used.
+"""How `explore` searches a service: first the default plan, and then runs with drawn steps until the time is used.
 
 One long run would find less than this *series* of short ones. Checks judge a run only at its end, and each fault adds
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
@@ -7,39 +7,38 @@ A drawn run is the user's file, loaded again with other faults, because defaults
 Its steps come from `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides the exit code.
 """
 
+import math
 import shutil
-import time
-from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import count
 from pathlib import Path
+from time import monotonic
 
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.folder import REPRODUCTION_FILE, point_latest_at, write_text
+from chaosctl.analysis.history.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.load import DRAWN_FAULTS
 from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
-from chaosctl.node.seeds import random_stream
-from chaosctl.reports.steps import ineffective_faults
+from chaosctl.reports.steps import ineffective_faults, untested_notes
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.planning import RANDOM_SEED_BITS
 from chaosctl.runner.result import RunResult
+from chaosctl.search.explore import Display, ExploreOptions
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.services.deployment.steps import TIME_IS_USED
-from chaosctl.services.experiment.default_plan import GAP_S, default_plan
+from chaosctl.services.experiment.default_plan import GAP_S, DefaultPlan, default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
-from chaosctl.support.errors import BadInput, ExitCode
-from chaosctl.support.text import shell_argument
+from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
 
 RUN_S = 120.0
@@ -49,99 +48,93 @@ MIN_RUN_S = 5.0
 """Less time is not worth the start of a cluster."""
 
 
+def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display: Display) -> Sweep:
+    """Run the default plan, and then drawn steps if `options` give time or seeds. Raises BadInput if it cannot."""
+    experiment = _experiment_of(plan)
+    if any(service.endpoints for service in experiment.system.services.values()):
+        problem = "chaosctl can inject faults only into programs that it starts. Replace `endpoints` with `start`."
+        raise BadInput(f"{experiment.name}: {problem}")
+    if experiment.workload.script:
+        raise BadInput(f"{experiment.name}: `explore` needs a load that goes on. Remove workload.script.")
+    if not plan.subject.has_default_plan:
+        plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
+
+    state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
+    series = _Series(plan, state, display)
+    with state.until_interrupted():
+        series.run(options.seeds or (math.inf if options.seconds else 0), options.seconds or math.inf)
+    state.notes += series.notes()
+    return state
+
+
 @dataclass
-class Series:
-    """The runs so far. Ask for the `next_plan`, run it, and `add` the result, until there is no next one."""
+class _Series:
+    """Makes the runs, and adds them to `state`."""
 
     first_plan: Plan
-    time_s: float
-    now_s: Callable[[], float] = time.monotonic
-    sweep: Sweep = field(init=False)
-    step_counts: Counter[str] = field(default_factory=Counter)
-    """How many drawn steps had an effect, by their kinds of fault, such as "partition + crash"."""
+    state: Sweep
+    display: Display
     _left_out: dict[str, str] = field(default_factory=dict)
+    """Why a drawn run has left out a name or kind of fault."""
     _tried: set[str] = field(default_factory=set)
-    _started_s: float = field(init=False)
-    _run_started_s: float = 0.0
-    _has_repeated_first: bool = False
     _overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
 
-    def __post_init__(self) -> None:
-        self.sweep = Sweep(self.first_plan.experiment, SweepOptions(count=None, seconds=self.time_s, until_fail=True))
-        self._started_s = self.now_s()
+    def run(self, drawn_count: float, time_s: float) -> None:
+        """Run the default plan to its end, and then drawn steps until one of the two limits, or a failure."""
+        if drawn_count:  # What keeps such a run from loading must not show only after the first one.
+            drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
+        first = self._run_to_verdict(self.first_plan, "the default plan")
+        self.state.notes += untested_notes(first.recording)
 
-    @property
-    def used_s(self) -> float:
-        return self.now_s() - self._started_s
+        for number in count(1):
+            limit_s = min(RUN_S, time_s - self.state.wall_s - self._overhead_s) // 1
+            if self.state.has_failed or number > drawn_count or limit_s < MIN_RUN_S:
+                return
+            plan = drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s)
+            self._note_steps(self._run_to_verdict(plan, "drawn steps"))
+            for passed in [each for each in self.state.results[1:] if each.verdict == "pass" and each.folder][:-1]:
+                shutil.rmtree(passed.folder, ignore_errors=True)  # Only the newest stays.
+                passed.folder = ""
 
-    @property
-    def not_tried(self) -> dict[str, str]:
-        """The reason for each name or kind of fault that a drawn run has left out, and no other one has tried."""
-        return {name: why for name, why in self._left_out.items() if name not in self._tried}
+    def notes(self) -> Iterator[str]:
+        """Yield what the drawn runs have not tried or not checked."""
+        if all(result.seed == self.first_plan.seed for result in self.state.results):
+            yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
+        if untried := [f"{name} ({why})" for name, why in self._left_out.items() if name not in self._tried]:
+            yield f"Not tried in random steps: {', '.join(untried)}."
+        if dropped := {each.metric for each in self.state.experiment.expect.thresholds if not is_promise(each)}:
+            yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
 
-    def next_plan(self) -> Plan | None:
-        """Return the next run, or None after a failure, after Ctrl-C, or if the time is used. Raises BadInput."""
-        self._run_started_s = self.now_s()
-        if not self.sweep.results:
-            return self.first_plan
-        limit_s = min(RUN_S, (self.time_s - self.used_s - self._overhead_s) // 1)
-        if self.sweep.has_failed or self.sweep.is_interrupted or limit_s < min(MIN_RUN_S, RUN_S):
-            return None
-        seed = random_stream(self.first_plan.seed, f"run {len(self.sweep.results)}").getrandbits(RANDOM_SEED_BITS)
-        return drawn_plan(self.first_plan, seed, limit_s)
-
-    def add(self, run: RunResult) -> SeedResult:
-        """Count a run. Save its reproduction if it has failed. Of the drawn runs that pass, only the newest stays."""
-        earlier_passes = [each for each in self.sweep.results[1:] if each.verdict == "pass"]
-        result = SeedResult.of_run(run.plan.seed, run)
-        result.wall_s = self.now_s() - self._run_started_s
-        if not self.sweep.results and run.plan.with_override:  # The run may have added a setting that all need.
-            self.first_plan = run.plan
-        if self._must_repeat_first(run, result):
-            self._has_repeated_first = True
-            self.first_plan = replace(run.plan.again(), with_override=self.first_plan.with_override)
-            return result
-        if run.interrupted:
-            self.sweep.is_interrupted = True
-        self.sweep.add(result.seed, result)
-
-        load_s = run.recording.info.load_end_ns / NS_PER_S
-        self._overhead_s = result.wall_s - min(load_s, _experiment_of(run.plan).generated.time_limit or load_s)
-        if self.sweep.results[1:]:
-            self._count_steps(run)
-        if result.verdict == "fail":
+    def _run_to_verdict(self, plan: Plan, what: str) -> RunResult:
+        """Run a plan and count it. A busy machine can leave any run unknown, so such a run gets a second attempt."""
+        run = self._run_once(plan, what)
+        if run.verdict.verdict == "unknown":
+            if run.verdict.is_suspected:  # A pass of the second attempt cannot rule out a rare bug.
+                self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))
+            self.state.notes.append(f"Seed {plan.seed} was repeated, because it was unknown: {run.verdict.why}")
+            run = self._run_once(run.plan.again(), f"{what} again")
+        self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))
+        if any(check.result == "fail" for check in run.verdict.checks.values()):
             with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
                 self._save_reproduction(run)
-        if earlier_passes and result.verdict == "pass":
-            shutil.rmtree(earlier_passes[-1].folder, ignore_errors=True)
-        return result
+        return run
 
-    def finish(self) -> Path:
-        """Return the folder of the run that explains the exit code.
+    def _run_once(self, plan: Plan, what: str) -> RunResult:
+        self.display.say(f"{plan.experiment.name}: after {self.state.wall_s:.0f} s, running {what}, seed {plan.seed}")
+        started_s = monotonic()
+        run = self.display.watch_run(replace(plan, origin=None))
+        wall_s, load_s = monotonic() - started_s, run.recording.info.load_end_ns / NS_PER_S
+        self.state.wall_s += wall_s
+        self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
+        if plan is self.first_plan and run.plan.with_override:  # The run may have added a setting that all need.
+            self.first_plan = run.plan
+        if run.interrupted:
+            self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))  # It may have failed already.
+            raise KeyboardInterrupt
+        return run
 
-        If that run is unknown, no drawn pass stays, because it would hide it from `chaosctl report` and the index.
-        """
-        results = self.sweep.results
-        last = results[-1]
-        if self.sweep.exit_code != ExitCode.UNKNOWN:
-            as_expected = [result for result in results if result.as_expected]
-            return Path((as_expected[-1] if self.sweep.exit_code == ExitCode.PASSED else last).folder)
-        unknown = max(reversed(results), key=lambda result: (result.is_suspected, result.verdict != "pass"))
-        if last is not unknown:
-            for result in results[1:]:
-                if result.verdict == "pass":
-                    shutil.rmtree(result.folder, ignore_errors=True)
-            point_latest_at(Path(unknown.folder))
-        return Path(unknown.folder)
-
-    def _must_repeat_first(self, run: RunResult, result: SeedResult) -> bool:
-        """Return whether a busy machine has spoilt the first run. No drawn run makes up for its steps."""
-        is_spoilt = result.verdict == "unknown" and bool(run.verdict.disturbance) and not result.is_suspected
-        is_first_try = not (self.sweep.results or self._has_repeated_first or run.interrupted)
-        return is_spoilt and is_first_try and self.used_s + result.wall_s <= self.time_s
-
-    def _count_steps(self, run: RunResult) -> None:
+    def _note_steps(self, run: RunResult) -> None:
         steps = steps_of(run.plan.experiment.faults)
         names = {fault.name for step in steps for fault in step.faults}
         skipped = {event.fault: event.why for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
@@ -150,55 +143,26 @@ class Series:
         for number in {event.number for event in events_of(run.recording, StepEnded)}:
             faults = [fault for fault in steps[number - 1].faults if fault.name not in untested]
             self._tried |= {word for fault in faults for word in (fault.kind, _without_number(fault.name or ""))}
-            if faults:
-                self.step_counts[" + ".join(fault.kind for fault in faults)] += 1
 
     def _save_reproduction(self, run: RunResult) -> None:
-        """Save the steps up to the blamed one, because the damage may need those before it too.
-
-        The user's own faults and thresholds get none, because the file reproduces their failure as it is.
-        """
+        """Save the steps up to the blamed one, because the damage may need those before it too."""
         assert run.folder is not None, "a run on processes has a folder"
-        experiment = run.plan.experiment
-        has_failed_check = any(check.result == "fail" for check in run.verdict.checks.values())
-        if self.sweep.results[1:] or (run.plan.subject.has_default_plan and has_failed_check):
-            steps = steps_of(experiment.faults)[: _blamed_step(run)]
-            plan = _with_faults(self.first_plan, [fault for step in steps for fault in step.faults], run.plan.seed)
-            write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
-
-
-def require_drawn_steps(plan: Plan, name: str) -> None:
-    """Raise BadInput unless steps can be drawn for the experiment that the user calls `name`."""
-    experiment = plan.experiment
-    file = shell_argument(name)
-    if not isinstance(experiment, ServiceExperiment):
-        problem = f"draws faults only for services. For this system, use: chaosctl sweep --swarm --time 10m {file}"
-    elif "faults" not in type(experiment).model_fields:
-        problem = f"cannot add faults to trials. To search for more, use: chaosctl explore {file}"
-    elif any(service.endpoints for service in experiment.system.services.values()):
-        problem = "chaosctl can inject faults only into programs that it starts. Replace `endpoints` with `start`."
-    elif experiment.workload.script:
-        problem = "needs a load that goes on, but clients send only the `script`. Remove workload.script."
-    else:
-        drawn_plan(plan, plan.seed, RUN_S)  # What keeps it from loading must not show only after the first run.
-        return
-    raise BadInput(f"{name}: --time: {problem}")
+        steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
+        plan = _with_faults(self.first_plan, [fault for step in steps for fault in step.faults], run.plan.seed)
+        write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
 
 
 def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
-    """Return a run of the same file that begins drawn steps for `limit_s`, by the clock. Raises BadInput.
+    """Return a run that follows `plan`, and begins drawn steps for `limit_s`, by the clock. Raises BadInput.
 
     Nobody knows how long the recoveries will take, so it has the steps that would fit if they took no time.
     """
     experiment = _experiment_of(_with_faults(plan, [], seed))  # The file's own faults may have chosen the network.
-    elects = tests_election(experiment, catalogue())
-    stretch = 1.0
-    if plan.subject.has_default_plan:  # A long `duration` stretches that plan, for a system with a slow failover.
-        plain_s = default_plan(experiment.model_copy(update={"duration": None}), elects=elects).duration_s
-        stretch = max(1.0, plan.experiment.duration / plain_s)
-    faults = draw_steps(experiment, seed, limit_s, elects=elects, stretch=stretch)
+    # A long `duration` stretches the default plan, for a system with a slow failover.
+    stretch = max(1.0, plan.experiment.duration / _whole_default_plan(plan).duration_s)
+    faults = draw_steps(experiment, seed, limit_s, elects=tests_election(experiment, catalogue()), stretch=stretch)
     if not faults:
-        raise BadInput(f"{experiment.name}: --time: the file's promises and `leave_out` allow no fault.")
+        raise BadInput(f"{experiment.name}: the file's promises and `leave_out` allow no fault.")
     return _with_faults(plan, faults, seed, f"{GENERATED}.time_limit={toml_text(duration_text(limit_s))}")
 
 
@@ -208,6 +172,12 @@ def is_promise(threshold: Threshold) -> bool:
     Any other one describes the faults of the file, so a correct system may miss it with more or longer ones.
     """
     return threshold.metric == "dual-leader-time" and threshold.max == 0 and threshold.side is None
+
+
+def _whole_default_plan(plan: Plan) -> DefaultPlan:
+    """Return what the file would get without its own faults and `duration`."""
+    experiment = _experiment_of(_with_faults(plan, [], plan.seed)).model_copy(update={"duration": None})
+    return default_plan(experiment, elects=tests_election(experiment, catalogue()))
 
 
 def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings: str) -> Plan:
@@ -224,8 +194,7 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
     if thresholds := plan.experiment.expect.thresholds:
         values["expect.thresholds"] = [as_written(each) for each in thresholds if is_promise(each)]
     overrides = [f"{key}={toml_text(value)}" for key, value in values.items()]
-    origin = plan.origin and plan.origin.with_option("--time")  # So that a pass of the file alone hides no failure.
-    return replace(plan.with_override(DRAWN_FAULTS, *overrides, *settings), seed=seed, origin=origin)
+    return replace(plan.with_override(DRAWN_FAULTS, *overrides, *settings), seed=seed)
 
 
 def _blamed_step(run: RunResult) -> int | None:
@@ -246,5 +215,5 @@ def _without_number(name: str) -> str:
 
 
 def _experiment_of(plan: Plan) -> ServiceExperiment:
-    assert isinstance(plan.experiment, ServiceExperiment), "`require_drawn_steps` has rejected all others"
+    assert isinstance(plan.experiment, ServiceExperiment), "only services have this explorer"
     return plan.experiment

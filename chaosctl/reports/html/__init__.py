@@ -1,7 +1,7 @@
 """Reports as one HTML file that needs no network, and is readable in light and dark, in print and by keyboard.
 
 - page.py renders one run.
-- sweep_page.py, explore_page.py and compare_page.py render the commands that make many runs. They build their pages
+- sweep_page.py and compare_page.py render the commands that make many runs. They build their pages
   from the tables and charts in search_page.py.
 - index.py and trends.py render the overview of a results folder.
 - sequence.py, log.py and states.py collect what templates/page.js draws as a sequence diagram.

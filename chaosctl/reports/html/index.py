@@ -34,7 +34,6 @@ from chaosctl.analysis.history.files.run_lookup import read_last_command, runs_o
 from chaosctl.analysis.history.files.search_documents import (
     BaselineComparison,
     CompareDocument,
-    ExploreDocument,
     SweepDocument,
     VerifyDocument,
 )
@@ -42,7 +41,6 @@ from chaosctl.analysis.history.files.stored_run import is_unexpected, read_run
 from chaosctl.experiment.library import experiments_folder
 from chaosctl.reports.html import page, trends
 from chaosctl.reports.html.compare_page import compare_page
-from chaosctl.reports.html.explore_page import explore_page
 from chaosctl.reports.html.sweep_page import failed_runs, sweep_page
 from chaosctl.reports.html.verify_page import verify_page
 from chaosctl.reports.search_result import read_search_result, search_result_file
@@ -51,7 +49,6 @@ from chaosctl.reports.searches import (
     baseline_text,
     compare_answer,
     compare_text,
-    explore_text,
     sweep_text,
     verify_text,
 )
@@ -138,7 +135,7 @@ def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
                     yield partial(_run_entry, earlier=plain[:position]), run
             yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
             yield from ((_sweep_entry, file) for file in sorted(experiment.glob("sweep*/sweep.json")))
-            yield from ((_explore_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
+            yield from ((_sweep_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
             yield from ((_verify_entry, file) for file in sorted(experiment.glob("verify*/verify.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 
@@ -214,19 +211,8 @@ def _sweep_entry(file: Path) -> Entry:
     html = _search_page(file, lambda: sweep_page(document, failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    tested = f"sweep; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
-    entry = Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
-    baseline_file = safe_join(file.parent, BASELINE_FILE)
-    return _with_baseline(entry, _read(baseline_file, BaselineComparison) if baseline_file.exists() else None)
-
-
-def _explore_entry(file: Path) -> Entry:
-    document = _read(file, ExploreDocument)
-    html = _search_page(file, lambda: explore_page(document))
-    headline = explore_text.headline(document, UNICODE)
-    tone = page.tone_of(headline.verdict, document["exit_code"])
-    tested = f"explore; {explore_text.tested_line(document).removeprefix('Tested: ')}"
-    return Entry(headline, tone, " ".join(explore_text.summary(document)), tested, html)
+    tested = f"{file.stem}; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
+    return Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
 
 
 def _verify_entry(file: Path) -> Entry:

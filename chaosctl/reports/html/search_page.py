@@ -22,9 +22,6 @@ from chaosctl.reports.html.page import render, render_template, tone_of
 from chaosctl.reports.html.plots import BOTTOM_Y, AvailabilitySpan, Scale
 from chaosctl.reports.searches import Headline
 
-MAX_ROWS = 300
-"""Per table or chart. The JSON document has all rows."""
-
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
 
 SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the lowest seed to the highest."
@@ -200,8 +197,3 @@ def round_ticks(low: float, high: float) -> list[float]:
     power = 10.0 ** math.floor(math.log10((high - low) / 5))
     step = next(size * power for size in (1, 2, 5, 10, 20) if 5 * size * power >= high - low)
     return [number * step for number in range(math.floor(low / step), math.ceil(high / step) + 1)]
-
-
-def count_bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
-    """Return a bar with the text "3 of 10"."""
-    return Bar(label, count, of, f"{count:,} of {of:,}", is_bad)

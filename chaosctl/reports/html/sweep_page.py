@@ -1,4 +1,4 @@
-"""The HTML page of `chaosctl sweep`, which runs one experiment with many seeds.
+"""The HTML page of `chaosctl sweep` and `explore`, which run one experiment many times.
 
 It is rendered from the sweep's JSON document. From the top, it has:
 
@@ -22,7 +22,7 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.support.text import printable, shell_argument
+from chaosctl.support.text import printable
 
 
 def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
@@ -37,12 +37,9 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         lines=[*sweep_text.summary(document), *sweep_text.coverage(document)],
         tested=sweep_text.tested_line(document),
     )
-    if document["groups"]:
-        examples = failures_table(document, runs)
-    else:
-        examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
-    tables = [examples, undecided_table(document), *_metric_tables(document)]
-    return render_search_page("sweep", header, [*tables])
+    worst = Table("Single run", heads=(), rows=[] if document["groups"] else list(runs.items()), note=WORST_RUN_NOTE)
+    tables = [*failure_tables(document, runs), worst, undecided_table(document), *_metric_tables(document)]
+    return render_search_page("exploration" if document["swarm"] else "sweep", header, [*tables])
 
 
 def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, RunLink]:
@@ -52,16 +49,17 @@ def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, Ru
     return {checks: write_run_page(run, search_folder) for checks, run in kept.items() if run}
 
 
-def failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
+def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iterator[Table]:
     rows = []
-    commands = []
+    commands: list[tuple[str, str]] = []
     for group in document["groups"]:
         checks = group["violates"]
         count = f"{group['count']:,}"
         link = runs.get(checks, "-")
         rows.append((printable(checks), count, sweep_text.seed_list(group), link, printable(group["why"])))
-        commands.append(f"chaosctl report {shell_argument(group['run'])}" if group["run"] else "")
-    return Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), rows, commands=commands)
+        commands += sweep_text.next_commands(document, group).items()
+    yield Table("Failures", ("failed checks", "number", "seeds or fault", "report", "reason"), rows)
+    yield Table("Commands", (), commands)
 
 
 def undecided_table(document: SweepDocument) -> Table:

@@ -7,7 +7,7 @@ from pathlib import Path
 from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.search_documents import VerifyDocument
 from chaosctl.reports.html.search_page import Header, Table, render_search_page, write_run_page
-from chaosctl.reports.html.sweep_page import failed_runs, failures_table, undecided_table
+from chaosctl.reports.html.sweep_page import failed_runs, failure_tables, undecided_table
 from chaosctl.reports.searches import verify_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.text import printable
@@ -41,6 +41,5 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
     if table := document.get("table"):
         yield Table("Next", (), [("For a pass", verify_text.TABLE_ADVICE)], commands=[table])
     if swarm := document["swarm"]:
-        yield failures_table(swarm, failed_runs(swarm, folder))
-        yield Table("Commands for the failed seeds", (), list(verify_text.seed_commands(swarm).items()))
+        yield from failure_tables(swarm, failed_runs(swarm, folder))
         yield undecided_table(swarm)

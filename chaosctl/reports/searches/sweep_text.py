@@ -1,4 +1,4 @@
-"""Render the result of `chaosctl sweep`, which runs one experiment with many seeds.
+"""Render the result of `chaosctl sweep` or `explore`, which run one experiment many times.
 
     ✓ PASS  raft-election-leader-crash  (as expected)
       0 of 3 seeds failed. With these faults, fewer than 63 % of all seeds fail (95 % confidence).
@@ -9,13 +9,11 @@
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
 
 Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
-run, and has "died" if it crashed the worker process that ran it. With `--swarm`, each seed also draws its own faults
-and options.
+run, and has "died" if it crashed the worker process that ran it. `explore` shows no metrics, because each of its
+runs has other faults.
 
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.
-
-With `--check-determinism`, each seed runs twice, and the report only says where two such runs differ.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -23,8 +21,9 @@ from textwrap import fill, wrap
 from typing import Any
 
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
+from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
+from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.formatting import CLIENT_KINDS, CLOSED_LOOP_NOTE, format_metric, join_nonempty, with_bounds
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.symbols import Symbols
@@ -61,27 +60,6 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     )
 
 
-def render_determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
-    """Return the report of `--check-determinism`: how many seeds were repeatable, and the first difference."""
-    differences = document["differ"]
-    name = printable(document["experiment"])
-    if differences:
-        verdict = "fail"
-    elif document["seeds"]:
-        verdict = "pass"
-    else:
-        verdict = "unknown"
-
-    agreement = f"{document['seeds'] - len(differences):,} of {document['seeds']:,} seeds gave the same result twice"
-    lines = [f"{symbols.verdicts[verdict]} {verdict.upper()}  {name}: {agreement}"]
-    if differences:
-        first = differences[0]
-        lines.append(f"  seed {first['seed']} first differs in {printable(first['place'])}")
-        lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
-        lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differences[:MAX_SEEDS])}")
-    return "\n".join(lines)
-
-
 def headline(document: SweepDocument, symbols: Symbols) -> Headline:
     verdict = _overall_verdict(document)
     is_expected = document["as_expected"]
@@ -91,7 +69,11 @@ def headline(document: SweepDocument, symbols: Symbols) -> Headline:
 def summary(document: SweepDocument) -> Iterator[str]:
     """Yield the sentences below the headline: the failure rate, and any reasons for an unknown verdict."""
     failures = f"{document['failed']:,} of {document['seeds']:,} seeds failed."
-    if document["rate_between"]:
+    if document["swarm"]:
+        kinds = ", ".join(f"{count:,} with {kind}" for kind, count in document["runs"].items())
+        runs = f"{document['seeds']:,} {plural(document['seeds'], 'run')}"
+        yield f"{document['failed']:,} of {runs} failed. Tried: {kinds or 'nothing'}."
+    elif document["rate_between"]:
         low, high = map(_format_rate, document["rate_between"])
         yield f"{failures} The failure rate is between {low} and {high} (95 % confidence)."
     elif document["rate_below"] is not None:
@@ -110,12 +92,12 @@ def summary(document: SweepDocument) -> Iterator[str]:
 def tested_line(document: SweepDocument) -> str:
     """Name the system under test, the runtime and the seeds."""
     seeds = f"seeds from {document['first_seed']}"
-    if document["swarm"]:
-        seeds += " with random faults"
     if document["earlier"]:
-        seeds += f", {document['earlier']:,} of them earlier"  # This sweep resumed an interrupted one.
+        seeds += f", {document['earlier']:,} {plural(document['earlier'], 'run')} resumed"
     speed = document["seeds_per_s"]
-    if speed is not None and speed >= 0.1:  # One decimal cannot show less.
+    if document["swarm"]:
+        seeds += f", {document['wall_s']:,.0f} s"
+    elif speed is not None and speed >= 0.1:  # One decimal cannot show less.
         seeds += f", {speed:,.1f} seeds per second"
     clients = CLIENT_KINDS.get(document["client_kind"], "")
     return "Tested: " + join_nonempty(", ", printable(document["system"]), clients, document["runtime"], seeds)
@@ -123,6 +105,11 @@ def tested_line(document: SweepDocument) -> str:
 
 def coverage(document: SweepDocument) -> Iterator[str]:
     """Describe what the seeds exercised: their swarm choices, their faults, and the steps that never occurred."""
+    if document["swarm"] and document["failed"]:  # It has stopped early, so there is no coverage to judge.
+        return
+    if count := document["untried_single_faults"]:
+        yield f"Not tried: {count:,} more single {plural(count, 'fault')}. A longer search goes on with them."
+    yield from map(printable, document["notes"])
     if document["choices"] and document["swarm"]:
         choices = (
             f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"
@@ -130,7 +117,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         )
         yield f"Each seed chose: {'; '.join(map(printable, choices))}"
     elif document["choices"]:
-        yield "The table [swarm] of the file had no effect. It needs --swarm."
+        yield "The table [swarm] of the file had no effect. It needs `chaosctl explore`."
 
     if not document["seeds"]:
         return
@@ -162,8 +149,19 @@ def seed_lines(document: SweepDocument, width: int) -> Iterator[str]:
 
 
 def seed_list(group: SeedGroup) -> str:
-    """Name the first seeds of a group."""
-    return ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
+    """Name the first seeds of a group, or its first single fault."""
+    seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
+    return printable(group["fault"]) or seeds
+
+
+def next_commands(document: SweepDocument, group: FailureGroup) -> dict[str, str]:
+    """Return the commands for the first run of a group, by their purpose."""
+    if not group["run"]:
+        return {}
+    run = shell_argument(group["run"])
+    options = ["--simulate"] if document["runtime"] == "simulation" else []
+    of_chosen_faults = {"repeat": rerun_command(group["file"], *options), "shrink": f"chaosctl shrink {run}"}
+    return {"next": f"chaosctl report {run}"} | (of_chosen_faults if document["swarm"] else {})
 
 
 def _overall_verdict(document: SweepDocument) -> str:
@@ -175,20 +173,23 @@ def _overall_verdict(document: SweepDocument) -> str:
 
 
 def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
+    noun = "run" if document["swarm"] else "seed"
     for group in document["groups"]:
-        yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], 'seed')} failed")
+        yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], noun)} failed")
         yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
-        yield f"  seeds  {seed_list(group)}"
-        if group["run"]:
-            yield f"  next   chaosctl report {shell_argument(group['run'])}"
+        yield f"  {'fault' if group['fault'] else 'seeds'}  {seed_list(group)}"
+        yield from (f"  {purpose:<6} {command}" for purpose, command in next_commands(document, group).items())
 
 
 def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:MAX_REASONS]:
-        text = f"{printable(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
+        first = reason["fault"] or f"seed {reason['seeds'][0]}"
+        text = printable(f"{reason['why']}  ({first})")  # Not shortened: it ends with advice.
         yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
+        if reason["run"]:
+            yield f"          chaosctl report {shell_argument(reason['run'])}"
     if len(reasons) > MAX_REASONS:
         yield f"          and {len(reasons) - MAX_REASONS} more reasons: --json has them all"
 

@@ -41,7 +41,6 @@ def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
         lines += [_wrapped(f"  {label}".ljust(LABEL_COLUMNS), text, width) for label, text in coverage_rows(document)]
     if swarm := document["swarm"]:
         lines += ["", _wrapped("", swarm_line(swarm), width), *sweep_text.seed_lines(swarm, width)]
-        lines += _command_lines(seed_commands(swarm))
     if table := document.get("table"):
         lines += ["", _wrapped("", TABLE_ADVICE, width), "", *map(escape_controls, table.splitlines())]
     return "\n".join(lines)
@@ -99,15 +98,6 @@ def swarm_line(swarm: SweepDocument) -> str:
         return "No seed of the swarm has finished."
     counts = f"{swarm['failed']:,} of {swarm['seeds']:,} {plural(swarm['seeds'], 'seed')} of the swarm failed."
     return f"{counts} {sweep_text.faults_line(swarm)}"
-
-
-def seed_commands(swarm: SweepDocument) -> dict[str, str]:
-    """Return the commands for the first seed of each group of failed ones, by their purpose."""
-    return {
-        f"{purpose} seed {group['seeds'][0]}": f"chaosctl {command} {shell_argument(group['run'])}"
-        for group in swarm["groups"]
-        for purpose, command in (("Repeat", "replay"), ("Shrink", "shrink"))
-    }
 
 
 def shows_bounds(document: VerifyDocument) -> bool:

@@ -7,7 +7,7 @@ functions, files, sockets and threads are patched during a simulation. They rais
     chain.py:45: time.time gives another result in each run. Use self.now()
 
 Patching cannot catch an earlier `from time import time`, `datetime.now()`, `pathlib`, `secrets`, a new
-`random.Random()` or the order of a set. `sweep --check-determinism` finds those that make two runs differ.
+`random.Random()` or the order of a set. `replay` finds those that make two runs differ.
 """
 
 import builtins

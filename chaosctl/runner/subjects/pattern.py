@@ -57,7 +57,6 @@ class AlwaysAnsweringDeployment(Deployment):
 class PatternSubject(Subject):
     """The subject of a file with `system.pattern`, which is built in or a file of the user."""
 
-    default_runtime = "simulation"
     has_points = True
     experiment: PatternExperiment
     pattern: Pattern
@@ -86,6 +85,12 @@ class PatternSubject(Subject):
         """The sync policy of the real message broker, or None without one."""
         self.backend_kinds = sorted({*self.databases.values(), *(["redis"] if self.broker_sync else [])})
         self.can_run_slower = not self.backend_kinds
+        if "simulation" in experiment.expect.runtimes and not self.backend_kinds:
+            self.default_runtime = "simulation"
+
+        implied = ["crash-minority"] if "crash-all" in pattern.tolerates else []
+        self.tolerates = frozenset([*pattern.tolerates, *implied])
+        self.swarm_offers = pattern.swarm
 
     # Defaults.
 

@@ -148,7 +148,7 @@ class Workload:
     """
 
     swarm: ClassVar[dict[str, list[Any]]] = {}
-    """Values that `sweep --swarm` tries for its options, as in `Pattern.swarm`."""
+    """Values that `explore` tries for its options, as in `Pattern.swarm`."""
     key_field: ClassVar[int | str | None] = None
     """Where the value of a write names its object, such as 0 for `[key, value]`. None if there is only one object."""
     verified_operations: ClassVar[int] = 3

@@ -11,7 +11,7 @@ from chaosctl.analysis.checks import load_check
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_workload
 
-JOB_MODULES = ("chaosctl.search.explore", "chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
+JOB_MODULES = ("chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
 
 
 def _preload() -> None:

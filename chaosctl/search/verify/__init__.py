@@ -257,7 +257,7 @@ class Verification:
         self.doubt = (
             f"The search found a run that violates {', '.join(sorted(violated))}, but could not repeat it with a true "
             "clock and real random numbers. The protocol may rightly rely on time or chance, as a lease does, so this "
-            "proves no bug. Test it with `chaosctl sweep --swarm`, which simulates both."
+            "proves no bug. Test it with `chaosctl explore`, which simulates both."
         )
         self._unconfirmed_count += 1
         if self._unconfirmed_count == MAX_UNCONFIRMED:

@@ -67,7 +67,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         if run_verdict.verdict is not Verdict.FAIL:
             why_unknown = (
                 "A violation did not happen again with the same steps, so the pattern is not deterministic. "
-                "To find the cause, run `chaosctl sweep --check-determinism`."
+                "To find the cause, simulate it, and use `chaosctl replay` on that run."
             )
     if why_unknown:
         verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
@@ -163,12 +163,12 @@ def _why_no_pass(search: Verification, passing: Finished | None, compared: list[
     elif scope.own_checks.isdisjoint(search.judge.checks):
         why = (
             "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
-            "Use `chaosctl sweep --swarm`."
+            "Use `chaosctl explore`."
         )
     elif undecided:
         why = f"{undecided[0]} should fail, but it {_why_undecided(search, undecided[0])}."
     elif passing is None:
-        advice = "Allow more time or more timers, or use `chaosctl sweep --swarm`."
+        advice = "Allow more time or more timers, or use `chaosctl explore`."
         why = f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
     elif scope.has_named_bounds:
         return ""

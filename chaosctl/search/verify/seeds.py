@@ -1,4 +1,4 @@
-"""The seeds of `sweep --swarm`, which run in worker processes while this process tries every order.
+"""The seeds of `explore`, which run in worker processes while this process tries every order.
 
 They reach much longer runs than the exhaustive search, with true times and every check, but they prove nothing.
 """

@@ -1,4 +1,4 @@
-"""The steps that `chaosctl run --time` draws from a seed, after the default plan has passed.
+"""The steps that `chaosctl explore` draws from a seed, after the default plan has passed.
 
 The default plan tries each fault once, in one order. Most published bugs of clusters need a certain history instead,
 such as a node that lags, and then a restart of those that are ahead. So a run draws its steps from three sources:

@@ -11,7 +11,7 @@
                 experiment.toml, run.json, origin.json                            what ran
                 history.jsonl, events.jsonl.gz, messages.jsonl.gz, faults.jsonl   what happened
                 verdict.json, metrics.json, baseline.json                         what follows from it
-                reproduction.toml                                                 after a failure in `run --time`
+                reproduction.toml                                                 after a failure in `explore`
                 nodes/n1/stderr.log, stderr.times                                 what a node printed, and when
 
 `run_lookup.py` finds a run in this layout, and `stored_run.py` reads a whole one.

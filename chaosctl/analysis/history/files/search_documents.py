@@ -20,7 +20,7 @@ import msgspec
 
 from chaosctl.support.errors import ExitCode
 
-# sweep: one experiment with many seeds.
+# sweep and explore: many runs of one experiment, with its own faults or with those that chaosctl chooses.
 
 
 class SeedGroup(TypedDict):
@@ -29,17 +29,21 @@ class SeedGroup(TypedDict):
     count: int
     why: str
     seeds: list[int]
+    fault: str
+    """The single fault of the first one, or empty if its faults follow from its seed."""
+    run: str
+    """The folder of the first one, or empty."""
 
 
 class FailureGroup(SeedGroup):
-    """Seeds that fail the same checks. `run` is the folder of the first one, or empty."""
+    """Seeds that fail the same checks. `file` is an experiment that repeats the first one, or empty."""
 
     violates: str
-    run: str
+    file: str
 
 
 class SweepDocument(TypedDict):
-    """The output of `sweep --json`."""
+    """The output of `sweep --json` and `explore --json`."""
 
     schema: int
     experiment: str
@@ -51,10 +55,16 @@ class SweepDocument(TypedDict):
     is_interrupted: bool
     first_seed: int
     swarm: bool
-    """Whether each seed also chose its faults and options."""
+    """Whether chaosctl chose the faults, as `explore` does."""
     choices: dict[str, list[Any]]
     """The experiment's `[swarm]` table: for each setting, the values from which a seed picks one."""
     seeds: int
+    """The number of all runs."""
+    runs: dict[str, int]
+    """How many runs of `explore` had "no fault", "a single fault", "the default plan" and "random faults"."""
+    untried_single_faults: int
+    notes: list[str]
+    """Sentences on what else was not tried or not checked."""
     earlier: int
     """How many of the seeds were resumed from an earlier sweep."""
     passed: int
@@ -91,76 +101,6 @@ class SweepDocument(TypedDict):
     seeds_per_s: float | None
     simulated_s_per_s: float | None
     """Simulated seconds per second of real time."""
-
-
-# explore: one seed with many schedules. A schedule is one or two faults, each at a site: a message, or a named point
-# in a node's code.
-
-
-class FailedSchedule(TypedDict):
-    """A counterexample. `file` is the experiment that reproduces it, or empty."""
-
-    faults: str
-    violates: list[str]
-    why: str
-    file: str
-
-
-class SiteCount(TypedDict):
-    """How many schedules had a fault at one site, and how many of them failed."""
-
-    site: str
-    schedules: int
-    counterexamples: int
-
-
-class ReasonCount(TypedDict):
-    """How many schedules were unknown for one reason."""
-
-    why: str
-    count: int
-
-
-class ScheduleCount(TypedDict):
-    """How many schedules of one kind were tried, and how many there are."""
-
-    tried: int
-    total: int
-
-
-class VerdictWithReason(TypedDict):
-    """The result of one run."""
-
-    verdict: str
-    why: str
-
-
-class ExploreDocument(TypedDict):
-    """The output of `explore --json`."""
-
-    experiment: str
-    system: str
-    seed: int
-    expected: str
-    exit_code: int
-    is_interrupted: bool
-    is_cut_short: bool
-    """Whether `--limit`, `--time` or Ctrl-C left schedules untried. Such an exploration cannot pass."""
-    without_faults: VerdictWithReason
-    singles: ScheduleCount
-    """Schedules of one fault."""
-    pairs: ScheduleCount
-    """Schedules of two faults."""
-    passed: int
-    missed: int
-    """Schedules in which a fault had no effect."""
-    unknown: list[ReasonCount]
-    died: list[str]
-    """Schedules that crashed their worker."""
-    wall_s: float
-    cpu_s: float
-    counterexamples: list[FailedSchedule]
-    sites: list[SiteCount]
 
 
 # verify: every order of events within some bounds.

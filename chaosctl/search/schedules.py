@@ -1,20 +1,17 @@
 """Fault schedules for `explore`: where a fault can be placed, and what it does there.
 
 A fault site is one occurrence of a message, or of a point, which is like a failpoint in FreeBSD's fail(9) or etcd's
-gofail. A schedule puts one fault at each of a few sites:
-
-    drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1
+gofail. A schedule is the placed faults of one run, such as "drop prepare n1->n2#1".
 
 At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be dropped,
 duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
 
-`reached_sites` reads the sites from a recorded run. `with_schedule` translates a schedule into ordinary `[[faults]]`
+`single_faults` lists all that a run offers. `with_schedule` translates a schedule into ordinary `[[faults]]`
 tables, and `describe_schedule` into words.
 """
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
 from chaosctl.analysis.history.event_types.runner import PointReached, Ready
@@ -22,17 +19,23 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.experiment.fault_table import FaultTable, Match, When
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.values import Range, duration_text
+from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
 from chaosctl.node.messages import RUNNER
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.search_runs import record_in_memory
 from chaosctl.runner.subjects import subject_of
+from chaosctl.runner.subjects.subject import Subject
 
 PointAction = Literal["crash", "crash-late", "stall"]
 MessageAction = Literal["drop", "duplicate", "delay", "duplicate-late"]
 
 POINT_ACTIONS: tuple[PointAction, ...] = get_args(PointAction)
 MESSAGE_ACTIONS: tuple[MessageAction, ...] = get_args(MessageAction)
+
+MAX_OCCURRENCES = 3
+"""Faults are placed only at the first few occurrences of each point and message, because later ones repeat them."""
 
 LATE_FACTOR = 1.5
 """A late restart, stall or delay, as a multiple of the system's longest timeout."""
@@ -56,7 +59,7 @@ class FaultSite(NamedTuple):
 
     @property
     def location(self) -> str:
-        """The point or the type of message on its link, whatever the occurrence. Reports have a row for each."""
+        """The point or the type of message on its link, whatever the occurrence."""
         return f"{self.node}/{self.name}" if self.is_point else f"{self.name} {self.node}->{self.dest}"
 
     def __str__(self) -> str:
@@ -99,31 +102,37 @@ class FaultDurations(NamedTuple):
         return cls(round(FAST_FACTOR * min(timeouts), 6), round(LATE_FACTOR * max(timeouts), 6))
 
 
+def single_faults(plan: Plan, max_occurrences: int = MAX_OCCURRENCES) -> list[PlacedFault]:
+    """Simulate a plan, and return each fault at each of its sites that the subject claims to tolerate, by time."""
+    recording = record_in_memory(plan, messages_wanted=True, report_points=True)
+    faults = [fault for _, site in reached_sites(recording, max_occurrences) for fault in faults_at(site)]
+    return [fault for fault in faults if _is_tolerated(fault, plan.subject)]
+
+
+def _is_tolerated(fault: PlacedFault, subject: Subject) -> bool:
+    site, action = fault
+    if site.is_point:
+        needed = {"stall" if action == "stall" else "crash-minority"}
+    elif site.node in subject.nodes and site.dest in subject.nodes:
+        needed = {"drop": {"loss"}, "duplicate-late": {"duplicate", "delay"}}.get(action, {action})
+    else:  # Any system must cope with a client whose messages are lost or late.
+        needed = {"duplicate-request"} if site.dest in subject.nodes and action not in ("drop", "delay") else set()
+    return needed <= subject.tolerates
+
+
 def faults_at(site: FaultSite) -> list[PlacedFault]:
     """Return every single fault at a site."""
     actions = POINT_ACTIONS if site.is_point else MESSAGE_ACTIONS
     return [PlacedFault(site, action) for action in actions]
 
 
-def faults_after(first: PlacedFault, reached: Sequence[ReachedSite], since_ns: int) -> Iterator[PlacedFault]:
-    """Yield every fault that can follow `first`, which happened at `since_ns`. `reached` are the sites of its run.
-
-    Several sites can have the same simulated time. Among those, `reached` lists the points in their true order, and
-    then the messages. So if `first` is at a point, we can skip the points before it. If it is at a message, we cannot
-    tell what came earlier, and keep all sites of that time.
-    """
-    order = [site for _time_ns, site in reached]
-    if first.site.is_point and first.site in order:
-        reached = reached[order.index(first.site) :]
-    for time_ns, site in reached:
-        if time_ns >= since_ns and site != first.site:
-            yield from faults_at(site)
-
-
 def with_schedule(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
-    """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
+    """Return the experiment with its faults replaced by a schedule. Operator commands stay, and thresholds go."""
     tables = [table for fault in schedule for table in _fault_tables(fault, durations)]
-    return experiment.model_copy(update={"faults": [*operator_commands(experiment), *tables]})
+    faults = [*operator_commands(experiment), *tables]
+    expect = experiment.expect.model_copy(update={"thresholds": []})
+    description = f"Found by explore: {describe_schedule(schedule)}."
+    return experiment.model_copy(update={"faults": faults, "expect": expect, "description": description})
 
 
 def operator_commands(experiment: Experiment) -> list[FaultTable]:
@@ -135,14 +144,10 @@ def operator_commands(experiment: Experiment) -> list[FaultTable]:
     return [fault for fault in experiment.faults if isinstance(fault, Operator)]
 
 
-def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations) -> str:
-    """Return "drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1 (750ms)"."""
-    if not schedule:
-        return "no fault at all"
-    return ", then ".join(_describe_fault(fault, durations) for fault in schedule)
+def describe_schedule(schedule: Sequence[PlacedFault]) -> str:
+    return ", then ".join(map(str, schedule)) or "no fault at all"
 
 
-@lru_cache(maxsize=4096)  # Each fault recurs in many pairs.
 def _fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
     """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
     site = fault.site
@@ -164,16 +169,6 @@ def _fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultT
             "stall": (Stall(when=point, duration=late),),
         }
     return tables[fault.action]
-
-
-def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
-    match fault.action:
-        case "drop" | "duplicate":
-            return str(fault)
-        case "crash":
-            return f"{fault} (back after {duration_text(durations.fast)})"
-        case _:
-            return f"{fault} ({duration_text(durations.late)})"
 
 
 # The sites that a run reached.

@@ -1,0 +1,113 @@
+"""`explore` is a sweep in which chaosctl chooses the faults, and which stops at the first failure.
+
+Each subject names the `Explorer` that makes its runs. That of patterns and nodes is here, and has three parts:
+
+1. A run without faults shows the messages and points at which a fault can be placed.
+2. Single faults at those sites give the simplest counterexamples (`schedules.py`). There may be thousands, so they get
+   at most half of the time.
+3. The seeds of a swarm get the rest. They find the bugs that need several faults (`swarm/`).
+
+Only a simulation reaches the same sites again, so nodes on processes get only the last part. Thresholds on metrics are
+ignored, because their author chose them for the experiment's own faults.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.experiment.values import toml_text
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.result import RunResult
+from chaosctl.search.schedules import operator_commands, single_faults
+from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
+from chaosctl.search.swarm import has_storms
+from chaosctl.search.sweep import Sweep, SweepOptions, SweepRunner
+
+DEFAULT_TIME_S = 60.0
+
+
+@dataclass(frozen=True)
+class ExploreOptions:
+    """How far an exploration goes. None means that the user has set no limit."""
+
+    limit: int | None = None
+    """The number of single faults to try at most."""
+    seconds: float | None = None
+    is_thorough: bool = False
+    """For an application: whether every message gets faults, and not only one of each group."""
+    only: tuple[str, ...] = ()
+    """For an application: only requests whose name contains one of these texts get trials."""
+    workers: int | None = None
+    """The number of processes, or of an application's instances. Default: as many as this machine has room for."""
+    dask: str | None = None
+    """The scheduler of the cluster that runs them."""
+    resumes: bool = False
+    """For an application: whether to go on with its newest search."""
+    seeds: int | None = None
+    """The number of runs with random faults. It is also the default of `limit`, so that it fixes all the work."""
+    first_seed: int | None = None
+
+
+class Display(NamedTuple):
+    """How the user follows an exploration."""
+
+    progress: Callable[[Sweep], None]
+    say: Callable[[str], None]
+    watch_run: Callable[[Plan], RunResult]
+    """Makes a long run on processes, and shows its steps meanwhile."""
+
+
+Explorer = Callable[[Plan, ExploreOptions, Path, Display], Sweep]
+"""Searches the subject of a plan, with its results below the path. Ctrl-C keeps the results so far."""
+
+
+def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:
+    """Try single faults and then a swarm. Simulations that an earlier exploration has logged are not repeated."""
+    experiment = plan.experiment
+    is_simulated = plan.subject.default_runtime == "simulation"
+    if not (is_simulated or experiment.faults):
+        experiment = _with_nemeses(plan)
+    has_swarm = has_storms(experiment) or experiment.swarm or experiment.faults != operator_commands(experiment)
+    seconds = DEFAULT_TIME_S if options.seconds is None and options.seeds is None else options.seconds
+    count = options.seeds if has_swarm or not is_simulated else 0
+    state = Sweep(experiment, SweepOptions(options.first_seed or 0, count, seconds, until_fail=True, swarm=True))
+    if count == 0:
+        state.notes.append("Not tried: random faults. With a script, chaosctl varies only the faults of the file.")
+    if not is_simulated:
+        state.notes.append("On real processes, chaosctl varies only the file's faults, or else pauses and partitions.")
+
+    runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
+    with state.until_interrupted():
+        if is_simulated:
+            until_s = seconds / 2 if seconds and has_swarm else seconds
+            _try_single_faults(runner, options.limit or options.seeds, until_s)
+        runner.run_seeds()
+    return state
+
+
+def _try_single_faults(runner: SweepRunner, limit: int | None, until_s: float | None) -> None:
+    state = runner.state
+    without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
+    runner.run_schedules([without_faults], until_s)
+    if not state.with_verdict("pass"):
+        state.notes.append("Not tried: single faults, because they need a run without faults that has passed.")
+        return
+
+    faults = sorted(single_faults(plan_of(without_faults)))
+    random_stream(without_faults.seed, "explore").shuffle(faults)  # A search that stops early samples the whole run.
+    state.single_fault_count = len(faults)
+    runner.run_schedules([replace(without_faults, schedule=(fault,)) for fault in faults[:limit]], until_s)
+
+
+def _with_nemeses(plan: Plan) -> Experiment:
+    """Return the experiment with pauses and partitions. It gets no crashes, because its nodes may keep no files."""
+    assert plan.with_override is not None, "the plan comes from a file"
+    node_count, duration_s = len(plan.subject.nodes), plan.experiment.duration
+    faults = untimed_faults(["pause", "partition"] if node_count > 1 else ["pause"], node_count)
+    tables = schedule_faults(faults, default_slot_s(len(faults), duration_s), duration_s)
+    return plan.with_override(f"faults={toml_text(tables)}").experiment
