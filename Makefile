@@ -95,7 +95,7 @@ wheel: | $(VENV)  ## Build the wheel in dist, install it in an empty environment
 baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.
 	$(BIN)/chaosctl report --save-baseline $(patsubst %.baseline.json,%.toml,$(shell git ls-files '*.baseline.json'))
 
-soak: $(VENV)/.developer  ## 2,000 seeds of each pattern under random faults. Resumes after an interrupt.
+soak: $(VENV)/.developer  ## 2,000 seeds of each pattern, and as many single faults. Resumes after an interrupt.
 	status=0; for each in $$($(BIN)/python -c 'from chaosctl.patterns import PATTERNS; print(*PATTERNS)'); do \
 		file=tests/soak/$$each.toml; [ -e $$file ] || file=tests/soak/any.toml; \
 		$(BIN)/chaosctl explore --seeds $(SEEDS) --set system.pattern=$$each $$file || status=1; \

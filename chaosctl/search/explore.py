@@ -5,7 +5,7 @@ Each subject names the `Explorer` that makes its runs. That of patterns and node
 1. A run without faults shows the messages and points at which a fault can be placed.
 2. Single faults at those sites give the simplest counterexamples (`schedules.py`). There may be thousands, so they get
    at most half of the time.
-3. The seeds of a swarm get the rest. They find the bugs that need several faults (`swarm/`).
+3. The seeds of a swarm get the rest, and at least half. They find bugs that need several faults (`swarm/`).
 
 Only a simulation reaches the same sites again, so nodes on processes get only the last part. Thresholds on metrics are
 ignored, because their author chose them for the experiment's own faults.
@@ -84,16 +84,15 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
     with state.until_interrupted():
         if is_simulated:
-            until_s = seconds / 2 if seconds and has_swarm else seconds
-            _try_single_faults(runner, options.limit or options.seeds, until_s)
-        runner.run_seeds()
+            _try_single_faults(runner, options.limit or options.seeds, seconds and seconds / (2 if has_swarm else 1))
+        runner.run_seeds(seconds and max(seconds / 2, seconds - state.wall_s))
     return state
 
 
-def _try_single_faults(runner: SweepRunner, limit: int | None, until_s: float | None) -> None:
+def _try_single_faults(runner: SweepRunner, limit: int | None, seconds: float | None) -> None:
     state = runner.state
     without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
-    runner.run_schedules([without_faults], until_s)
+    runner.run_schedules([without_faults], seconds)
     if not state.with_verdict("pass"):
         state.notes.append("Not tried: single faults, because they need a run without faults that has passed.")
         return
@@ -101,7 +100,7 @@ def _try_single_faults(runner: SweepRunner, limit: int | None, until_s: float | 
     faults = sorted(single_faults(plan_of(without_faults)))
     random_stream(without_faults.seed, "explore").shuffle(faults)  # A search that stops early samples the whole run.
     state.single_fault_count = len(faults)
-    runner.run_schedules([replace(without_faults, schedule=(fault,)) for fault in faults[:limit]], until_s)
+    runner.run_schedules([replace(without_faults, schedule=(fault,)) for fault in faults[:limit]], seconds)
 
 
 def _with_nemeses(plan: Plan) -> Experiment:

@@ -67,13 +67,6 @@ class FaultSite(NamedTuple):
         return f"{self.location}#{self.nth}"
 
 
-class ReachedSite(NamedTuple):
-    """A site, and when a run reached it."""
-
-    time_ns: int
-    site: FaultSite
-
-
 class PlacedFault(NamedTuple):
     """One fault at one site. Kept small: workers receive thousands."""
 
@@ -105,7 +98,7 @@ class FaultDurations(NamedTuple):
 def single_faults(plan: Plan, max_occurrences: int = MAX_OCCURRENCES) -> list[PlacedFault]:
     """Simulate a plan, and return each fault at each of its sites that the subject claims to tolerate, by time."""
     recording = record_in_memory(plan, messages_wanted=True, report_points=True)
-    faults = [fault for _, site in reached_sites(recording, max_occurrences) for fault in faults_at(site)]
+    faults = [fault for site in reached_sites(recording, max_occurrences) for fault in faults_at(site)]
     return [fault for fault in faults if _is_tolerated(fault, plan.subject)]
 
 
@@ -174,33 +167,29 @@ def _fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultT
 # The sites that a run reached.
 
 
-def reached_sites(recording: Recording, max_occurrences: int) -> list[ReachedSite]:
-    """Return the first `max_occurrences` of each point and message, in time order.
+def reached_sites(recording: Recording, max_occurrences: int) -> list[FaultSite]:
+    """Return the first `max_occurrences` of each point and message of a run without faults, in time order.
 
     Faults can be active only from time 0 until `load_end_ns`. Other sites are left out.
     """
     end_ns = recording.info.load_end_ns
-    reached_ns: dict[FaultSite, int] = {}
-    for time_ns, site in (*_point_sites(list(recording.events)), *_message_sites(recording.messages())):
-        if site not in reached_ns:  # A point at which the node stalls is recorded twice. We keep the first time.
-            reached_ns[site] = time_ns
-
+    reached = (*_point_sites(list(recording.events)), *_message_sites(recording.messages()))
     counts_by_location: Counter[str] = Counter()
     sites = []
-    for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
+    for time_ns, site in sorted(reached, key=lambda entry: entry[0]):
         if 0 <= time_ns < end_ns and counts_by_location[site.location] < max_occurrences:
             counts_by_location[site.location] += 1
-            sites.append(ReachedSite(time_ns, site))
+            sites.append(site)
     return sites
 
 
-def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
-    """Yield the points that were reached after every node had been ready for the first time."""
+def _point_sites(events: Sequence[EventRow]) -> Iterator[tuple[int, FaultSite]]:
+    """Yield the times and points that were reached after every node had been ready for the first time."""
     last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
     for event in events[last_start + 1 :]:
         if event.event == PointReached.event_name() and event.role == RUNNER:
             reached = PointReached.from_row(event)
-            yield ReachedSite(reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth))
+            yield reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth)
 
 
 def _is_first_start(event: EventRow) -> bool:
@@ -208,11 +197,11 @@ def _is_first_start(event: EventRow) -> bool:
     return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
 
 
-def _message_sites(rows: Iterator[MessageRow]) -> Iterator[ReachedSite]:
-    """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
+def _message_sites(rows: Iterator[MessageRow]) -> Iterator[tuple[int, FaultSite]]:
+    """Yield the times and messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
     counts: Counter[tuple[str, str, str]] = Counter()
     for row in rows:
         if row.status == "sent" and row.time >= 0 and row.process != row.dest:
             counts[row.process, row.dest, row.type] += 1
             nth = counts[row.process, row.dest, row.type]
-            yield ReachedSite(row.time, FaultSite(row.process, row.type, row.dest, nth))
+            yield row.time, FaultSite(row.process, row.type, row.dest, nth)

@@ -8,7 +8,6 @@ Sweeps, explorations, baselines and comparisons are made of such jobs. There are
 """
 
 import re
-import time
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
@@ -91,7 +90,6 @@ class SeedResult(msgspec.Struct, kw_only=True):
     missed: dict[str, list[str]] = {}
     """In a swarm, those of `Subject.steps` that did not occur."""
     simulated_s: float = 0.0
-    wall_s: float = 0.0
     folder: str = msgspec.field(default="", name="run")
     """Empty for a simulation, which writes no files."""
 
@@ -118,18 +116,11 @@ class SeedResult(msgspec.Struct, kw_only=True):
         )
 
     @classmethod
-    def of_error(cls, seed: int, error: RunError, schedule: Schedule | None = None) -> Self:
+    def of_error(cls, seed: int, error: RunError) -> Self:
         # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times
         # differ with each run. So every number becomes 0.
         cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
-        return cls(
-            seed=job.seed,
-            schedule=job.schedule,
-            verdict=RUN_ERROR_VERDICT,
-            as_expected=False,
-            why=str(error),
-            cause=cause,
-        )
+        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
 
 
 def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
@@ -139,12 +130,11 @@ def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
 
 def run_seed(job: SeedJob) -> SeedResult:
     """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
-    started = time.perf_counter()
     try:
         run = simulate_drawn(plan_of(job)) if job.has_chosen_faults else simulate_to_verdict(plan_of(job), None)
     except RunError as error:
-        return SeedResult.of_error(job.seed, error, job.schedule)
-    return _summarize_run(job, run, time.perf_counter() - started)
+        return msgspec.structs.replace(SeedResult.of_error(job.seed, error), schedule=job.schedule)
+    return _summarize_run(job, run)
 
 
 @dataclass(frozen=True)
@@ -158,7 +148,6 @@ class ProcessRunner:
     ) -> Generator[tuple[SeedJob, SeedResult | JobFailure]]:
         """Yield each job with its result. A run is never cut short, so `jobs` must end when the time is up."""
         for job in jobs:
-            started = time.perf_counter()
             try:
                 run = run_slow_enough(plan_of(job), self.results_folder, needs_metrics=True)
             except RunError as error:
@@ -166,7 +155,7 @@ class ProcessRunner:
                 continue
             if run.interrupted:
                 raise KeyboardInterrupt
-            yield job, _summarize_run(job, run, time.perf_counter() - started)
+            yield job, _summarize_run(job, run)
 
 
 def workers_for(plan: Plan, results: Path, dask: str | None, count: int | None) -> JobRunner[SeedJob, SeedResult]:
@@ -204,7 +193,7 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
                 yield intern(str(MetricKey.of(metric, value))), value  # Every seed repeats these keys.
 
 
-def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
+def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
     missed = (
@@ -224,7 +213,6 @@ def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
         leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
         missed=missed,
         simulated_s=recording.info.end_ns / NS_PER_S,
-        wall_s=wall_s,
     )
 
 

@@ -311,7 +311,7 @@ def sweep(
     """
     state = Sweep(experiment, options)
     with state.until_interrupted():
-        SweepRunner(state, workers, results_folder, progress).run_seeds()
+        SweepRunner(state, workers, results_folder, progress).run_seeds(options.seconds)
     return state
 
 
@@ -331,30 +331,28 @@ class SweepRunner:
         state.offers = offers_of(state.experiment) if state.options.swarm else {}
         self._started = time.perf_counter()
 
-    def run_seeds(self) -> None:
+    def run_seeds(self, seconds: float | None) -> None:
         options = self.state.options
         resumed = [result for result in self._logged if result.schedule is None and options.includes(result.seed)]
-        self._run(resumed, seed_jobs(self.state.experiment, options), options.seconds)
+        self._run(resumed, seed_jobs(self.state.experiment, options), seconds)
 
-    def run_schedules(self, jobs: Sequence[SeedJob], until_s: float | None) -> None:
-        """Run jobs with placed faults, until the sweep has taken `until_s` in all."""
+    def run_schedules(self, jobs: Sequence[SeedJob], seconds: float | None) -> None:
         schedules = {job.schedule for job in jobs}
-        self._run([result for result in self._logged if result.schedule in schedules], jobs, until_s)
+        self._run([result for result in self._logged if result.schedule in schedules], jobs, seconds)
 
-    def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], until_s: float | None) -> None:
+    def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], seconds: float | None) -> None:
         state = self.state
         state.results += resumed
         state.resumed_count += len(resumed)
         if state.job_failures or any(map(state.ends_at, state.results)):
             return
 
-        def seconds_left() -> float | None:
-            return None if until_s is None else max(0.0, self._started + until_s - time.perf_counter())
-
+        deadline = time.perf_counter() + (math.inf if seconds is None else seconds)
         finished = {(result.seed, result.schedule) for result in resumed}
         new_jobs = (job for job in jobs if (job.seed, job.schedule) not in finished)
-        with closing(self._workers.run(takewhile(lambda _: seconds_left() != 0, new_jobs), seconds_left())) as answers:
-            for job, result in answers:
+        jobs_in_time = takewhile(lambda _: time.perf_counter() < deadline, new_jobs)
+        with closing(self._workers.run(jobs_in_time, seconds)) as finished_jobs:
+            for job, result in finished_jobs:
                 state.wall_s = time.perf_counter() - self._started
                 state.add(job.seed, result)  # Before logging, so that Ctrl-C cannot hide a logged result.
                 if isinstance(result, SeedResult):
@@ -444,7 +442,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "leader_changes": sum(result.leader_changes for result in state.results),
         "never_occurred": state.never_occurred(),
         "not_tolerated": _not_tolerated(state),
-        "ordered_links": _has_ordered_links(state),
+        "ordered_links": bool(state.experiment.network.ordered) and not _is_chosen("network.ordered", state),
         "metrics": {} if state.options.swarm else _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "client_kind": state.experiment.client_kind,
@@ -458,13 +456,11 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
 def _system_text(state: Sweep) -> str:
     """Name the system, without its number of nodes if the seeds choose that."""
     text = state.experiment.system.text()
-    is_chosen = state.options.swarm and "system.nodes" in (*state.experiment.swarm, *state.offers)
-    return text.rpartition(", ")[0] if is_chosen else text
+    return text.rpartition(", ")[0] if _is_chosen("system.nodes", state) else text
 
 
-def _has_ordered_links(state: Sweep) -> bool:
-    is_chosen = state.options.swarm and "network.ordered" in (*state.experiment.swarm, *state.offers)
-    return bool(state.experiment.network.ordered) and not is_chosen
+def _is_chosen(key: str, state: Sweep) -> bool:
+    return state.options.swarm and key in (*state.experiment.swarm, *state.offers)
 
 
 def _not_tolerated(state: Sweep) -> list[str]:

@@ -140,8 +140,8 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *arguments = words
-    if name == "run":
-        arguments = _without_option(arguments, "--time")
+    if name == "explore" and any(_experiment_contains(word, SERVICE_HEADER) for word in arguments):
+        return ["validate", *(word for word in arguments if word.endswith(".toml"))]
     applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
     if applications:
         return ["validate", *applications]
@@ -162,7 +162,7 @@ def fast_version(words: list[str]) -> list[str]:
 def _shorten_search(words: list[str]) -> list[str]:
     """Return a search with few seeds or schedules, and any other command unchanged."""
     name, *arguments = words
-    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
+    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--seeds", "20")}
     if name not in limits:
         return words
 

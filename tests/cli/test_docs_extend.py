@@ -340,7 +340,7 @@ def test_explore_and_compare_use_own_files(repository):
         FIXED_IDS.replace('self.store.get("last", int, 0)', "0")
     )  # Only a crash shows it.
     run_chaosctl("explore repository/ids.toml --set workload.rate=2 --set system.nodes=1", exit_code=1)
-    run_chaosctl(f"run --simulate {min(Path('results/ids/explore').glob('*.toml'))}", exit_code=1)
+    run_chaosctl("run --simulate results/ids/latest/experiment.toml", exit_code=1)
     (repository / "ids.py").write_text(FIXED_IDS)
     assert "busiest_node.py" in run_chaosctl("compare repository/own.toml repository/ids.toml --seeds 2 --json")
 

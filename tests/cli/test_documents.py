@@ -40,14 +40,13 @@ def schema_errors(definition, document):
     ("definition", "command"),
     [
         ("sweep", "sweep ask.toml --seeds 2 --workers 1 --json"),
-        ("determinism", "sweep ask.toml --check-determinism --seeds 1 --json"),
         ("compare", "compare ask.toml --vary system.nodes=3,5 --seeds 5 --json"),
         (
             "compare",
             "compare ask.toml --vary system.nodes=0..1 --seeds 1 --json "
             '--set expect.thresholds=[{metric="availability",min=0.5}]',
         ),
-        ("explore", "explore ask.toml --limit 3 --workers 1 --json"),
+        ("sweep", "explore ask.toml --seeds 1 --workers 1 --json"),
         ("list", "list --json"),
         ("new", "new mine --pattern paxos --json"),
         ("validate", "validate ask.toml --json"),

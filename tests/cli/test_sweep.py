@@ -100,11 +100,5 @@ def test_invalid_option_is_rejected(arguments, message):
     assert message in str(result.exception)
 
 
-def test_determinism_check_reports_its_seed_count(tmp_path):
-    result = run_sweep("--seeds", "2", "--check-determinism", "--json", cwd=tmp_path)
-    assert result.returncode == 0
-    assert json.loads(result.stdout) == {"schema": 1, "experiment": "paxos-lossy", "seeds": 2, "differ": []}
-
-
 def list_processes_in(group):
     return subprocess.run(["ps", "-o", "pid=", "-g", str(group)], capture_output=True, check=False).stdout.split()

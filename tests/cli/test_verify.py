@@ -140,10 +140,10 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [
-        (f"{EXAMPLES}/echo/echo.toml", "chaosctl sweep"),
-        (f"{EXAMPLES}/services/cut-off-py.toml", "chaosctl sweep"),
+        (f"{EXAMPLES}/echo/echo.toml", "chaosctl explore"),
+        (f"{EXAMPLES}/services/cut-off-py.toml", "chaosctl explore"),
         (f"{EXAMPLES}/tickets/locked.toml", "chaosctl explore"),
-        ("two-phase-commit/postgresql-server-crash", "chaosctl sweep"),
+        ("two-phase-commit/postgresql-server-crash", "chaosctl explore"),
         ("paxos/one-accepts --memory much", "500MB"),
         ("paxos/one-accepts --set verify.repeats=1", "duplicates"),
     ],

@@ -28,9 +28,8 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.baseline_changes import measure_changes
-from chaosctl.search.explore.schedule_job import ScheduleJob, load_with_durations, try_schedule
-from chaosctl.search.explore.schedules import faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
+from chaosctl.search.schedules import single_faults
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS
@@ -140,7 +139,6 @@ def first_detection(job: MutationJob) -> str | None:
     changed = {mutant.module: mutant.change.apply_to(source_of(mutant.module))}
     if mutant.module in judge.MODULES:
         return judge.first_failure(changed)
-    load_with_durations.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
             pattern = build_pattern(name, changed)
@@ -209,11 +207,10 @@ def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iter
     """Try up to `schedules` single faults, spread evenly over all that `explore` would try."""
     text = dump(experiment)
     seed = experiment.seed or 0
-    undisturbed = try_schedule(ScheduleJob(text, seed, (), max_occurrences=1))
-    faults = [fault for _, place in undisturbed.reached for fault in faults_at(place)]
+    faults = single_faults(plan_of(SeedJob(text, seed, schedule=())), max_occurrences=1)
     stride = len(faults) // schedules + 1
     for fault in faults[::stride]:
-        outcome = try_schedule(ScheduleJob(text, seed, (fault,)))
+        outcome = run_seed(SeedJob(text, seed, schedule=(fault,)))
         if outcome.violated:
             yield f"explore {name}, {fault}: {outcome.why}"
 

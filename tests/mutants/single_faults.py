@@ -7,16 +7,15 @@ rows.
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaosctl.experiment.load import load_file
+from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.explore.schedule_job import ScheduleJob, ScheduleResult, load_with_durations, try_schedule
-from chaosctl.search.explore.schedules import PlacedFault, faults_at
 from chaosctl.search.pool.local import JobFailure, Pool
+from chaosctl.search.schedules import PlacedFault, single_faults
+from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs
 
@@ -24,9 +23,6 @@ MATRIX_PAGE = Path(__file__).parents[1] / "patterns" / "transactions" / "fault-m
 TABLE_HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
 TRANSACTION_PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
 NO_FAULT = "no fault at all"
-
-MAX_OCCURRENCES = 3
-"""A fault is tried at the first, second and third time that a message is sent or a point is reached."""
 
 
 @dataclass(frozen=True)
@@ -53,10 +49,10 @@ def transaction_bugs() -> list[PlantedBug]:
 def find_single_fault(bug: PlantedBug) -> Counterexample | None:
     """Return the first single fault that fails the expected checks, or else the first that fails any."""
     fallback = None
-    with _installed(bug):
+    with bug.installed():
         for experiment in explore_experiments(bug.pattern):
             for fault, outcome in _try_each_fault(_text_with_bug(experiment, bug)):
-                counterexample = Counterexample(experiment, fault, outcome.violated)
+                counterexample = Counterexample(experiment, fault, tuple(outcome.violated))
                 if set(bug.checks) <= set(outcome.violated):
                     return counterexample
                 if outcome.violated and fallback is None:
@@ -64,22 +60,11 @@ def find_single_fault(bug: PlantedBug) -> Counterexample | None:
     return fallback
 
 
-def run_with_fault(experiment: str, fault: PlacedFault | None, bug: PlantedBug) -> ScheduleResult:
+def run_with_fault(experiment: str, fault: PlacedFault | None, bug: PlantedBug) -> SeedResult:
     """Run a bug with one fault, or with none."""
-    with _installed(bug):
+    with bug.installed():
         text = _text_with_bug(experiment, bug)
-        return try_schedule(ScheduleJob(text, _seed_of(text), (fault,) if fault else ()))
-
-
-@contextmanager
-def _installed(bug: PlantedBug) -> Iterator[None]:
-    """Install a bug. Clear the cache of parsed experiments before and after, because it holds their patterns."""
-    load_with_durations.cache_clear()
-    try:
-        with bug.installed():
-            yield
-    finally:
-        load_with_durations.cache_clear()
+        return run_seed(SeedJob(text, _seed_of(text), schedule=(fault,) if fault else ()))
 
 
 def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
@@ -91,20 +76,18 @@ def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
 
 def _seed_of(text: str) -> int:
     """Return the seed that `explore` uses for this experiment."""
-    experiment, _ = load_with_durations(text)
-    return experiment.seed or 0
+    return load(text, catalogue()).seed or 0
 
 
-def _try_each_fault(text: str) -> Iterator[tuple[PlacedFault | None, ScheduleResult]]:
+def _try_each_fault(text: str) -> Iterator[tuple[PlacedFault | None, SeedResult]]:
     """Yield the run without a fault and, if that passes, a run with each single fault in the order of `explore`."""
     seed = _seed_of(text)
-    undisturbed = try_schedule(ScheduleJob(text, seed, (), max_occurrences=MAX_OCCURRENCES))
+    undisturbed = run_seed(SeedJob(text, seed, schedule=()))
     yield None, undisturbed
     if undisturbed.verdict != "pass":
         return
-    for _, site in undisturbed.reached:
-        for fault in faults_at(site):
-            yield fault, try_schedule(ScheduleJob(text, seed, (fault,)))
+    for fault in single_faults(plan_of(SeedJob(text, seed, schedule=()))):
+        yield fault, run_seed(SeedJob(text, seed, schedule=(fault,)))
 
 
 def _table_row(bug: PlantedBug, counterexample: Counterexample) -> str:

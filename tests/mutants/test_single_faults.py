@@ -8,8 +8,8 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.explore.schedule_job import load_with_durations
-from chaosctl.search.explore.schedules import PlacedFault
+from chaosctl.search.schedules import FaultDurations, PlacedFault
+from chaosctl.search.seed_job import SeedJob, plan_of
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
     MATRIX_PAGE,
@@ -68,8 +68,8 @@ def test_every_variant_and_mutant_of_the_transactions_has_a_row():
 
 @pytest.mark.parametrize("experiment", EXPLORE_EXPERIMENTS)
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
-    loaded, timing = load_with_durations(text_of(experiment))
-    assert timing.late < loaded.duration - FIRST_OPERATION_S
+    loaded = plan_of(SeedJob(text_of(experiment), seed=0)).experiment
+    assert FaultDurations.of(loaded).late < loaded.duration - FIRST_OPERATION_S
 
 
 @pytest.mark.thorough
@@ -78,4 +78,4 @@ def test_listed_fault_fails_the_listed_checks(row):
     outcome = run_with_fault(row.experiment, parse_fault(row.fault), bugs_by_name()[row.bug])
 
     assert set(row.checks.split(", ")) <= set(outcome.violated), outcome.why
-    assert not outcome.missed
+    assert outcome.faults or row.fault == NO_FAULT

@@ -27,7 +27,7 @@ def assert_suggestion_keeps_the_folder(command):
 @pytest.mark.parametrize(
     "command",
     [
-        "explore two-phase-commit/explore --set system.broken=no-retry --limit 10 --workers 1",
+        "explore two-phase-commit/explore --set system.broken=no-retry --workers 1",
         "shrink paxos/one-accepts --limit 1",
     ],
 )

@@ -144,7 +144,7 @@ def test_real_processes_keep_the_order_only_if_asked(on_processes):
 
 def test_swarm_keeps_the_order_that_a_pattern_declares_and_says_so():
     def swarm():
-        return CliRunner().invoke(app, ["sweep", "--swarm", "--seeds", "4", "--workers", "1", "counter.toml"])
+        return CliRunner().invoke(app, ["explore", "--seeds", "4", "--workers", "1", "counter.toml"])
 
     unordered = swarm()
     declare_order()

@@ -224,7 +224,7 @@ def test_regression_exits_1(chaosctl, tmp_path):
     content["metrics"]["latency-p50/all"] = [value / 2 for value in content["metrics"]["latency-p50/all"]]
     file.write_text(json.dumps(content))
 
-    result = chaosctl("sweep", "--seeds", "1", "--workers", "1", "--baseline")
+    result = chaosctl("run", "--simulate", "--seed", "0", "--baseline")
 
     assert result.exit_code == 1
     assert "latency-p50" in result.stdout
@@ -340,9 +340,8 @@ def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosc
 
 
 def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
-    assert chaosctl("sweep", "--seeds", "1", "--workers", "1", "--baseline", "--set", "grace=60ms").exit_code == 4
     crash = 'faults=[{kind="crash", target="n3", at="10ms", restart_after="10ms"}]'
-    for edit in (crash, "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):
+    for edit in (crash, "grace=60ms", "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):
         result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", edit)
         assert result.exit_code == 4, edit
         assert f"Changed: {edit.partition('=')[0]}" in result.stdout

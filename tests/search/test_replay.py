@@ -62,7 +62,7 @@ def test_version_change_is_reported(run_folder):
 
 def test_same_code_suggests_nondeterminism(run_folder):
     change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
-    assert "--check-determinism" in replay(run_folder).reasons[0]
+    assert "more than the seed decides" in replay(run_folder).reasons[0]
 
 
 def test_a_run_on_processes_is_refused(run_folder):

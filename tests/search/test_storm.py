@@ -1,4 +1,4 @@
-"""`sweep --swarm` brings its own faults, stays within a pattern's claim, and says what it has tried."""
+"""`explore` brings its own faults, stays within a pattern's claim, and says what it has tried."""
 
 from pathlib import Path
 
@@ -58,7 +58,7 @@ def draws(text, seeds=40):
 @pytest.mark.thorough
 def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
     Path("vr.toml").write_text(f'system = {{ pattern = "{VIEWSTAMPED}", broken = "longest-log" }}')
-    assert CliRunner().invoke(app, "sweep --swarm --until-fail --workers 1 vr.toml").exit_code == 1
+    assert CliRunner().invoke(app, "explore --limit 1 --seeds 100 --workers 1 vr.toml").exit_code == 1
     [file] = Path("results").glob("*/2*/experiment.toml")
     assert CliRunner().invoke(app, f"run --simulate -q {file}").exit_code == 1
     assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code in (0, 4)
@@ -66,7 +66,7 @@ def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
 
 def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
     echo_file()
-    result = CliRunner().invoke(app, "sweep --swarm --seeds 5 --workers 1 parrot.toml")
+    result = CliRunner().invoke(app, "explore --seeds 5 --workers 1 parrot.toml")
     lines = [line.strip() for line in result.stdout.splitlines()]
     assert result.exit_code == 0
     assert [line for line in lines if "never occurred" in line] == [

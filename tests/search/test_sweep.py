@@ -5,7 +5,6 @@ A sweep runs one experiment with many seeds, and logs each result. Most tests ru
 """
 
 import pytest
-from msgspec.structs import replace
 
 from chaosctl.experiment.load import load
 from chaosctl.reports.searches.sweep_text import metric_rows
@@ -66,11 +65,6 @@ def sweep_with(experiment, *results, swarm=False):
     return Sweep(experiment, SweepOptions(swarm=swarm), list(results))
 
 
-def failures_of(state):
-    """Return the results of the failed seeds without their wall time, which differs from run to run."""
-    return [replace(result, wall_s=0.0) for result in state.with_verdict("fail")]
-
-
 def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
     options = SweepOptions(count=4)
     interrupted = run_sweep(failing_experiment, options, InlinePool(interrupted_after=2), tmp_path)
@@ -84,7 +78,7 @@ def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
     assert workers.seeds_run == [2, 3]
     assert (resumed.resumed_count, resumed.exit_code) == (2, ExitCode.PASSED)
     uninterrupted = run_sweep(failing_experiment, options, InlinePool(), tmp_path / "elsewhere")
-    assert failures_of(resumed) == failures_of(uninterrupted)
+    assert resumed.with_verdict("fail") == uninterrupted.with_verdict("fail")
 
 
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])

@@ -1,10 +1,9 @@
-"""`chaosctl run --time` goes on after a pass or an unknown run, and stops at a failure, which it can reproduce."""
+"""`explore` of a service goes on after a pass or an unknown run, and stops at a failure, which it can reproduce."""
 
 import json
 import os
 import signal
 from copy import copy
-from functools import partial
 from pathlib import Path
 from shutil import copytree
 
@@ -13,7 +12,8 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from chaosctl.analysis.history.files.findings import Verdict
-from chaosctl.cli import run as run_module
+from chaosctl.analysis.history.files.run_lookup import read_last_command
+from chaosctl.cli import explore as explore_module
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
@@ -23,13 +23,14 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services import series
 from chaosctl.services.experiment.default_plan import UnscheduledFault, schedule
-from chaosctl.services.series import RUN_S, Series, drawn_plan
+from chaosctl.services.series import RUN_S, drawn_plan
 from chaosctl.support.errors import BadInput
+from tests.cli.test_documents import schema_errors
 from tests.services.experiment.test_default_plan import OPERATIONS, PROGRAM
 
 
 def write_service(kind="store", bug="none", folder=Path()):
-    """Write a single node without faults of its own, so that the first run is short."""
+    """Write a single node with an empty list of faults, so that a plain run is short."""
     file = folder / "planted.toml"
     file.write_text(f"""faults = []
 duration = "500ms"
@@ -58,13 +59,9 @@ def chaosctl(command):
 @pytest.mark.parametrize(
     ("command", "advice"),
     [
-        ("sweep --swarm planted.toml", "chaosctl run --time 10m planted.toml"),
-        ("run planted.toml --set swarm={grace=['1s']}", "chaosctl run --time"),
-        ("run --time 1m planted.toml raft/crash", "chaosctl sweep --swarm --time 10m raft/crash"),
-        ("run --time 1m --simulate raft/crash", "chaosctl sweep --swarm"),
-        ("run --time 1m --baseline planted.toml", "cannot be combined"),
-        ("run --time 1m --dask tcp://nowhere planted.toml", "cannot be combined"),
-        ("run --time soon planted.toml", "--time: "),
+        ("run planted.toml --set swarm={grace=['1s']}", "chaosctl explore --time"),
+        ("explore --dask tcp://nowhere planted.toml", "--dask"),
+        ("explore --time soon planted.toml", "--time: "),
     ],
 )
 def test_what_cannot_work_is_refused_before_any_run(command, advice):
@@ -78,12 +75,14 @@ def test_what_cannot_work_is_refused_before_any_run(command, advice):
 @pytest.mark.processes
 def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
+    whole_plan = series.default_plan
+    monkeypatch.setattr(series, "default_plan", lambda *a, **k: whole_plan(*a, **k)._replace(faults=steps(Pause)))
     write_service("lock", "forgets-owner")
-    result = chaosctl("run --time 1h --seed 1 planted.toml")
+    result = chaosctl("explore --time 1h --first-seed 1 planted.toml")
     assert result.exit_code == 1, result.output
     assert "mutual-exclusion" in result.stdout
 
-    (command,) = (line.split(": chaosctl ")[1] for line in result.stdout.splitlines() if "Reproduce: " in line)
+    (command,) = (line.split(" chaosctl ")[1] for line in result.stdout.splitlines() if "repeat chaosctl" in line)
     file = Path(command.split()[-1])
     saved, whole = (load_file(each, catalogue()) for each in (file, file.with_name("experiment.toml")))
     assert saved.faults in (whole.faults[:2], whole.faults[:3]), "a second owner may come only in the next step"
@@ -114,19 +113,20 @@ class FakeRuns:
 
     def __init__(self, real_run, verdicts):
         self.real_run, self.verdicts = real_run, iter(verdicts)
-        self.now_s, self.folders = 0.0, []
+        self.now_s, self.folders, self.plans = 0.0, [], []
 
     def __call__(self, plan, **_options):
         word = next(self.verdicts, "pass")
         if word == "ctrl-c":
             os.kill(os.getpid(), signal.SIGINT)
+        self.plans.append(plan)
         steps_s = plan.experiment.generated.time_limit or 0
         self.now_s += steps_s + 10
         self.folders.append(Path("results/planted", f"run-{len(self.folders) + 1}"))
         copytree(self.real_run.folder, self.folders[-1])
-        disturbance, word = ("The machine was busy.", "unknown") if word == "busy" else ("", word)
+        is_suspected, word = (True, "unknown") if word == "suspected" else (False, word)
         verdict = replace(self.real_run.verdict, verdict=Verdict(word), as_expected=word == "pass", why="Who knows.")
-        verdict = replace(verdict, disturbance=disturbance)
+        verdict = replace(verdict, is_suspected=is_suspected)
         info = replace(self.real_run.recording.info, load_end_ns=int(steps_s * 1e9))
         recording = copy(self.real_run.recording)
         recording.info = info
@@ -141,51 +141,60 @@ def run_for(real_run, monkeypatch):
     def run(options, *verdicts):
         write_service()
         runs = FakeRuns(real_run, verdicts)
-        monkeypatch.setattr(run_module, "run_one", runs)
-        monkeypatch.setattr(series, "Series", partial(Series, now_s=lambda: runs.now_s))
-        return chaosctl(f"run planted.toml --time {options}"), runs
+        monkeypatch.setattr(explore_module, "run_one", runs)
+        monkeypatch.setattr(series, "monotonic", lambda: runs.now_s)
+        return chaosctl(f"explore planted.toml {options}"), runs
 
     return run
 
 
 @pytest.mark.processes
+def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has(run_for):
+    result, runs = run_for("")
+    [plan] = runs.plans
+    assert {"crash", "pause"} <= {fault.kind for fault in plan.experiment.faults}
+    assert "Not tried: random steps" in result.stdout
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("passes_before", [0, 1])
 @pytest.mark.parametrize(
-    ("verdicts", "count", "exit_code"), [(["busy"], 2, 0), (["busy", "busy"], 2, 4), (["unknown"], 1, 4)]
+    ("verdicts", "exit_code"), [("unknown pass", 0), ("unknown unknown", 4), ("unknown fail", 1), ("suspected pass", 4)]
 )
-def test_a_first_run_that_a_busy_machine_spoilt_is_repeated_once(run_for, verdicts, count, exit_code):
-    result, _ = run_for("5m", *verdicts)
-    assert (result.stderr.count("run 1 begins"), result.exit_code) == (count, exit_code)
+def test_an_unknown_run_is_repeated_once_before_it_decides(run_for, passes_before, verdicts, exit_code):
+    result, runs = run_for("--seeds 3", *["pass"] * passes_before, *verdicts.split())
+    assert result.exit_code == exit_code, result.output
+    first, second = runs.plans[passes_before:][:2]
+    assert (first.seed, first.experiment) == (second.seed, second.experiment)
+    assert len(runs.plans) == (passes_before + 2 if exit_code == 1 else 5)
 
 
 @pytest.mark.processes
 def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for):
-    result, runs = run_for("10m")
+    result, runs = run_for("--time 10m")
     assert result.exit_code == 0, result.output
     assert runs.now_s == 600 > 4 * RUN_S
-    assert "6 of 6 runs passed in 10 min" in result.stdout
+    assert "0 of 6 runs failed. Tried: 1 with the default plan, 5 with random faults." in result.stdout
     assert runs.kept() == ["run-1", "run-6"]
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(("time", "exit_code"), [("10m", 4), ("45m", 0)])
-def test_an_unknown_run_does_not_end_the_series_and_is_tolerated_among_twenty(run_for, time, exit_code):
-    result, runs = run_for(time, "pass", "unknown")
-    assert result.exit_code == exit_code, result.output
-    assert "Run 2 is unknown: Who knows." in result.stdout
-    assert len(runs.folders) > 5
-    assert (runs.kept()[-1] == "run-2") == bool(exit_code), "no later pass hides the run that explains the exit code"
+def test_no_later_pass_hides_the_run_that_explains_the_exit_code(run_for):
+    result, runs = run_for("--seeds 3", "pass", "unknown", "unknown")
+    assert f"chaosctl report {runs.folders[2]}" in result.stdout
+    assert runs.folders[2] in read_last_command(Path("results")).folders(Path("results"))
 
 
 @pytest.mark.processes
 def test_ctrl_c_keeps_what_was_measured(run_for):
-    result, runs = run_for("10m", "pass", "pass", "ctrl-c")
+    result, runs = run_for("--time 10m", "pass", "pass", "ctrl-c")
     assert result.exit_code == 130
-    assert "2 of 2 runs passed" in result.stdout
+    assert "0 of 2 runs failed" in result.stdout
     assert "PASS" not in result.stdout
     assert runs.kept() == ["run-1", "run-2"]
 
 
 @pytest.mark.processes
-def test_json_has_one_object_for_each_run_and_nothing_else(run_for):
-    result, runs = run_for("5m --json")
-    assert len([json.loads(line) for line in result.stdout.splitlines()]) == len(runs.folders) == 4
+def test_json_is_the_document_of_a_sweep(run_for):
+    result, _ = run_for("--seeds 1 --json", "unknown", "unknown", "fail")
+    assert schema_errors("sweep", json.loads(result.stdout)) == []

@@ -134,8 +134,8 @@ def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
                 if run in current:
                     yield partial(_run_entry, earlier=plain[:position]), run
             yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
-            yield from ((_sweep_entry, file) for file in sorted(experiment.glob("sweep*/sweep.json")))
-            yield from ((_sweep_entry, file) for file in sorted(experiment.glob("explore*/explore.json")))
+            sweeps = [*experiment.glob("sweep*/sweep.json"), *experiment.glob("explore*/explore.json")]
+            yield from ((_sweep_entry, file) for file in sorted(sweeps))
             yield from ((_verify_entry, file) for file in sorted(experiment.glob("verify*/verify.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 

@@ -108,7 +108,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
     if document["swarm"] and document["failed"]:  # It has stopped early, so there is no coverage to judge.
         return
     if count := document["untried_single_faults"]:
-        yield f"Not tried: {count:,} more single {plural(count, 'fault')}. A longer search goes on with them."
+        yield f"Not tried: {count:,} more single {plural(count, 'fault')}. More --time or --seeds tries more."
     yield from map(printable, document["notes"])
     if document["choices"] and document["swarm"]:
         choices = (

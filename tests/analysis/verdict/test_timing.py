@@ -17,9 +17,6 @@ from chaosctl.experiment.validation.options import duration_options
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.baseline_changes import find_changes
-from chaosctl.search.explore import Exploration
-from chaosctl.search.explore.schedule_job import ScheduleResult
-from chaosctl.search.explore.schedules import FaultDurations
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.support.errors import ExitCode
@@ -205,16 +202,9 @@ def test_only_a_suspected_seed_makes_a_sweep_unknown(experiment, is_suspected, e
 
 @pytest.mark.parametrize(("is_suspected", "exit_code"), EXIT_CODES)
 def test_only_a_suspected_schedule_makes_an_exploration_unknown(experiment, is_suspected, exit_code):
-    exploration = Exploration(
-        experiment,
-        seed=0,
-        experiment_toml="",
-        durations=FaultDurations.of(experiment),
-        without_faults=ScheduleResult("pass", why=""),
-    )
-
-    for result in with_last_seed_unknown(is_suspected=is_suspected):
-        exploration.record((), ScheduleResult(result.verdict, why="", is_suspected=result.is_suspected))
+    *seeds, last = with_last_seed_unknown(is_suspected=is_suspected)
+    last.schedule = ()
+    exploration = Sweep(experiment, SweepOptions(swarm=True), [last, *seeds])
 
     assert exploration.exit_code == exit_code
 

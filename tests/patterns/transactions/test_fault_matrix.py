@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.search.explore.schedule_job import ScheduleJob, try_schedule
-from chaosctl.search.explore.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault
+from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault
+from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import text_of
 
 MATRIX_PAGE = Path(__file__).with_name("fault-matrix.md")
@@ -78,8 +78,8 @@ def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):
 
     text = text_of(f"{pattern}/{experiment}")
     schedule = (PlacedFault(place_of(place), action),)
-    outcome = try_schedule(ScheduleJob(text, seed=1, schedule=schedule))
-    assert (outcome.verdict, outcome.missed) == ("pass", False), f"{row_id}: {case}: {outcome.why}"
+    outcome = run_seed(SeedJob(text, seed=1, schedule=schedule))
+    assert outcome.verdict == "pass", f"{row_id}: {case}: {outcome.why}"
 
 
 def place_of(text: str) -> FaultSite:

@@ -77,8 +77,6 @@ def test_sweep_shows_failures_and_metrics(open_page_of):
     assert browser.find_elements(By.ID, "operations")
 
 
-def test_exploration_shows_coverage_by_place(open_page_of):
-    browser = open_page_of("explore", "--limit", "5", "--workers", "1")
-    bars = browser.find_elements(By.XPATH, "//section[h2[contains(., 'by place')]]//tr")
-    assert bars, "without failures, the coverage must not be collapsed"
-    assert sum(int(row.find_element(By.CSS_SELECTOR, "td:last-child").text) for row in bars) >= 5
+def test_exploration_says_what_it_has_tried(open_page_of):
+    browser = open_page_of("explore", "--seeds", "2", "--workers", "1")
+    assert "2 with a single fault, 2 with random faults" in browser.find_element(By.TAG_NAME, "body").text

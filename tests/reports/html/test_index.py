@@ -59,13 +59,13 @@ def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
 @pytest.mark.thorough
 def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
     chaosctl("sweep", experiment("a"), "--seeds", "2", "--workers", "1")
-    chaosctl("explore", "a.toml", "--limit", "1", "--workers", "1")
+    chaosctl("explore", "a.toml", "--seeds", "1", "--workers", "1")
     for _ in range(2):
         chaosctl("compare", "a.toml", "--vary", "system.nodes=3,5", "--seeds", "1")
     assert chaosctl("report", "--html").exit_code == 0
 
-    exploration, *others = index()
-    assert "UNKNOWN a" in words(exploration), "--limit left faults untried"
+    others = [entry for entry in index() if "1 with a single fault" not in words(entry)]
+    assert len(others) == 2
     assert sorted(re.search(r"<title>(\w+)", linked_page(entry))[1] for entry in index()) == [
         "comparison",
         "exploration",

@@ -20,6 +20,9 @@ ALL_PASSED = {
     "swarm": False,
     "choices": {},
     "seeds": 2000,
+    "runs": {},
+    "untried_single_faults": 0,
+    "notes": [],
     "earlier": 0,
     "passed": 2000,
     "failed": 0,
@@ -47,6 +50,8 @@ QUANTILES = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.999
 
 def render_with(**changes):
     """Return the report of ALL_PASSED with some fields replaced."""
+    for key in changes.keys() & {"groups", "unknown", "broken"}:
+        changes[key] = [{"fault": "", "run": "", "file": ""} | group for group in changes[key]]
     return sweep_text.render(ALL_PASSED | changes, ASCII)
 
 
@@ -77,7 +82,8 @@ def test_swarm_choices_are_listed():
     chosen = '  Each seed chose: system.nodes = 3 or 5; system.pattern = "ring" or "bully"'
     assert chosen in render_with(swarm=True, choices=choices).splitlines()
     assert (
-        "  The table [swarm] of the file had no effect. It needs --swarm." in render_with(choices=choices).splitlines()
+        "  The table [swarm] of the file had no effect. It needs `chaosctl explore`."
+        in render_with(choices=choices).splitlines()
     )
     assert "swarm" not in render_with()
 

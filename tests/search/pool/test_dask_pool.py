@@ -54,7 +54,7 @@ def test_a_cluster_gives_the_same_results_as_this_machine(address):
 @pytest.mark.parametrize(
     ("command", "key"),
     [
-        ("explore two-phase-commit/explore --limit 4", "singles"),
+        ("explore two-phase-commit/explore --seeds 4", "runs"),
         ("compare paxos/no-fault --vary workload.clients=2,3 --seeds 1", "metrics"),
         ("compare paxos/no-fault --vary workload.clients=2..3 --seeds 1", "range"),
     ],
@@ -63,7 +63,7 @@ def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, mo
     arguments = [*command.split(), "--json", "--results", str(tmp_path)]
     local = CliRunner().invoke(app, arguments)
     monkeypatch.delattr(Pool, "run")
-    remote = CliRunner().invoke(app, [*arguments, "--dask", address])
+    remote = CliRunner().invoke(app, [*arguments, "--dask", address, "--results", str(tmp_path / "not resumed")])
     assert remote.exit_code == local.exit_code
     assert json.loads(remote.stdout)[key] == json.loads(local.stdout)[key]
 

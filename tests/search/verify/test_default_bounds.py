@@ -246,7 +246,7 @@ def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
 
     assert not multiprocessing.active_children()
     assert re.search(r"Seed \d+ of the swarm violates unique-ids", text)
-    assert "byte for byte" in run_chaosctl(re.search(r"Repeat seed \d+: chaosctl (.*)", text)[1])
+    assert "unique-ids" in run_chaosctl(re.search("repeat chaosctl (.*)", text)[1], ExitCode.REGRESSED)
     assert "unique-ids" in run_chaosctl(re.search("next +chaosctl (.*)", text)[1])
     document = json.loads(Path("results/ids/verify/verify.json").read_text())
     assert schema_errors("verify", document) == []

@@ -15,7 +15,7 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.search_runs import record_in_memory
-from chaosctl.search.explore.schedules import FaultDurations, faults_at, reached_sites, with_schedule
+from chaosctl.search.schedules import FaultDurations, faults_at, reached_sites, with_schedule
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, _way_back
 from chaosctl.search.verify.observations import Reads
@@ -110,7 +110,7 @@ def missing_runs(experiment, names, without_fault):
     Path("run.toml").write_text(f'duration = "{END_NS // 1_000_000}ms"\ngrace = "0s"\ndisk.sync = "5ms"\n{experiment}')
     plan = load_plan(Path("run.toml"), seed=0, overrides=[], simulate=True)
     sites = reached_sites(record_in_memory(plan, messages_wanted=True, report_points=True), 2)
-    faults = [fault for _, site in sites for fault in faults_at(site) if fault.action != "stall"]
+    faults = [fault for site in sites for fault in faults_at(site) if fault.action != "stall"]
 
     fault_by_run = {}
     for fault in faults:

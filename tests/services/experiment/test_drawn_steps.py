@@ -1,4 +1,4 @@
-"""The steps of `run --time` load for every kind of service, obey its promises, and vary with the seed."""
+"""The steps of `explore` load for every kind of service, obey its promises, and vary with the seed."""
 
 from itertools import groupby
 from pathlib import Path

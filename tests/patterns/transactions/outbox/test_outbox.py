@@ -9,8 +9,8 @@ import pytest
 
 from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage, OutboxOptions, Receipt, StepOutcome
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
-from chaosctl.search.explore.schedule_job import ScheduleJob, try_schedule
-from chaosctl.search.explore.schedules import FaultSite, PlacedFault
+from chaosctl.search.schedules import FaultSite, PlacedFault
+from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import quick_first, text_of
 
 # Seeds with which each situation occurs.
@@ -34,8 +34,8 @@ def test_more_damage_commands_than_rows_are_harmless():
     text = text_of("outbox/explore-damaged")
     first_transfer = FaultSite(node="c1", name="transfer", dest="n1", nth=1)
     schedule = (PlacedFault(first_transfer, "drop"),)
-    outcome = try_schedule(ScheduleJob(text, seed=1, schedule=schedule))
-    assert (outcome.verdict, outcome.missed) == ("pass", False), outcome.why
+    outcome = run_seed(SeedJob(text, seed=1, schedule=schedule))
+    assert outcome.verdict == "pass", outcome.why
 
 
 def test_clock_set_back_delays_no_message(simulate):

@@ -1,0 +1,206 @@
+"""`explore` finds the bugs of broken variants, and none in correct patterns."""
+
+import json
+import shlex
+import time
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.experiment.load import load_file
+from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.search.pool.local import Pool
+from chaosctl.search.schedules import FaultSite, PlacedFault, single_faults
+from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.support.errors import BadInput
+from tests.conftest import EXPERIMENTS, text_of
+from tests.mutants.mutant import installed
+from tests.mutants.table import MUTANTS
+
+SCRIPTED = "two-phase-commit/explore"
+UNDER_LOAD = "paxos/no-fault --set workload.script=[]"
+ECHO = Path(__file__).parents[2] / "examples" / "echo" / "echo.toml"
+
+
+class Workers:
+    """Runs the jobs of every pool in this process. With `verdict_of`, it makes up their results."""
+
+    def __init__(self):
+        self.jobs = []
+        self.verdict_of = None
+
+    def run(self, jobs, _seconds=None):
+        for job in jobs:
+            if self.verdict_of:
+                verdict = self.verdict_of(job)
+                fields = {"verdict": verdict, "as_expected": verdict == "pass", "why": "made up"}
+                result = SeedResult(seed=job.seed, schedule=job.schedule, **fields)
+            else:
+                result = run_seed(job)
+            self.jobs.append(job)
+            yield job, result
+
+
+@pytest.fixture(autouse=True)
+def workers(monkeypatch):
+    workers = Workers()
+    monkeypatch.setattr(Pool, "run", workers.run)
+    return workers
+
+
+def chaosctl(command):
+    return CliRunner().invoke(app, shlex.split(command), catch_exceptions=False)
+
+
+def explore(arguments):
+    result = chaosctl(f"explore {arguments} --json")
+    document = json.loads(result.stdout)
+    assert result.exit_code == document["exit_code"]
+    return document
+
+
+# What it tries.
+
+
+def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers):
+    workers.verdict_of = lambda _job: "pass"
+    result = chaosctl(f"explore {UNDER_LOAD} --seeds 3")
+    assert result.exit_code == 0
+    assert "Tried: 1 with no fault, 3 with a single fault, 3 with random faults." in result.stdout
+    assert f"Not tried: {len(single_faults(plan_of(workers.jobs[0]))) - 3:,} more single faults" in result.stdout
+
+
+@pytest.mark.thorough
+def test_neither_part_starves_the_other_even_if_one_run_takes_all_the_time(workers, monkeypatch):
+    monkeypatch.setattr("chaosctl.search.explore.DEFAULT_TIME_S", 0.6)
+    workers.verdict_of = lambda _job: time.sleep(0.6) or "pass"
+    assert explore(UNDER_LOAD)["runs"] == {"no fault": 1, "a single fault": 1, "random faults": 1}
+
+
+def test_an_interrupted_exploration_does_not_pass_and_is_resumed(workers):
+    def interrupt_the_second_seed(job):
+        if job.swarm and job.seed == 1:
+            raise KeyboardInterrupt
+        return "pass"
+
+    workers.verdict_of = interrupt_the_second_seed
+    result = chaosctl(f"explore {UNDER_LOAD} --seeds 3")
+    assert (result.exit_code, "PASS" in result.stdout) == (130, False)
+    workers.verdict_of = lambda _job: "pass"
+    assert explore(f"{UNDER_LOAD} --seeds 3")["earlier"] == 5
+    assert len(workers.jobs) == len(set(workers.jobs)) == 7
+
+
+@pytest.mark.parametrize(("pattern", "is_tolerated"), [("raft", False), ("single", True)])
+def test_a_request_is_duplicated_only_if_the_pattern_tolerates_that(pattern, is_tolerated):
+    faults = single_faults(plan_of(SeedJob(f'system.pattern = "{pattern}"\nduration = "500ms"\nworkload.rate = 10', 0)))
+    assert any(action == "duplicate" and site.node == "c1" for site, action in faults) == is_tolerated
+
+
+def test_only_operator_commands_are_kept():
+    drop = PlacedFault(FaultSite("c1", "transfer", dest="n1", nth=1), "drop")
+    plan = plan_of(SeedJob(text_of("outbox/reconciler-crash"), 1, schedule=(drop,)))
+    assert [fault.kind for fault in plan.experiment.faults] == [*["operator"] * 3, "loss"]
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_node_on_processes_gets_faults_although_its_file_has_none():
+    document = explore(f"{ECHO} --seeds 1 --set faults=[] --set duration=2s")
+    assert (document["runs"], document["failed"]) == ({"random faults": 1}, 0)
+    assert load_file(next(Path("results").glob("*/latest/experiment.toml")), catalogue()).faults
+
+
+@pytest.mark.parametrize("arguments", [f"{SCRIPTED} --resume", f"{SCRIPTED} --all", f"{ECHO} --limit 1"])
+def test_an_option_without_an_effect_is_refused(arguments):
+    with pytest.raises(BadInput, match=arguments.split()[1]):
+        explore(arguments)
+
+
+# When it passes.
+
+
+@pytest.mark.parametrize(("unknown_count", "exit_code"), [(2, 0), (3, 4)])
+def test_passed_single_faults_do_not_make_up_for_unknown_seeds(workers, unknown_count, exit_code):
+    workers.verdict_of = lambda job: "unknown" if job.swarm and job.seed < unknown_count else "pass"
+    assert explore(f"{UNDER_LOAD} --seeds 5")["exit_code"] == exit_code
+
+
+@pytest.mark.parametrize("expected", ["pass", "fail"])
+def test_it_is_unknown_if_no_fault_could_be_tried(expected):
+    document = explore(f"{SCRIPTED} --set expect.verdict={expected} --set workload.timeout=1ms")
+    assert (document["runs"], document["exit_code"]) == ({"no fault": 1}, 4)
+
+
+def test_the_run_without_faults_alone_is_no_pass(workers):
+    workers.verdict_of = lambda job: "unknown" if job.schedule else "pass"
+    assert explore(SCRIPTED)["exit_code"] == 4
+
+
+@pytest.mark.parametrize(
+    ("name", "fault"),
+    [
+        ("outbox/explore-damaged", PlacedFault(FaultSite("n1", "resource-manager.repair:pre", "", nth=9), "crash")),
+        (SCRIPTED, PlacedFault(FaultSite("n1", "prepare", dest="n2", nth=9), "drop")),
+    ],
+)
+def test_a_fault_that_is_never_reached_does_not_pass(name, fault):
+    assert run_seed(SeedJob(text_of(name), 1, schedule=(fault,))).verdict == "unknown"
+
+
+@pytest.mark.thorough
+def test_all_single_faults_take_effect_and_pass():
+    document = explore(f"{SCRIPTED} --seeds 1000")
+    assert document["passed"] == document["seeds"] > 100
+    assert (document["untried_single_faults"], document["exit_code"]) == (0, 0)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=[] if name in ("quorum-register/explore", "tcc/explore") else pytest.mark.conformance)
+        for name in sorted(EXPERIMENTS)
+        if "/explore" in name
+    ],
+)
+def test_correct_patterns_survive_single_faults(name):
+    assert explore(f"{EXPERIMENTS[name]} --seeds 60")["exit_code"] == 0
+
+
+def test_crash_during_stalled_commit_reports_no_commit():
+    stalled = PlacedFault(FaultSite("n2", "resource-manager.commit-prepared:pre", dest="", nth=1), "stall")
+    crashed = PlacedFault(FaultSite("n2", "resource-manager.rpc.inquire:post", dest="", nth=1), "crash")
+    result = run_seed(SeedJob(text_of(SCRIPTED), 1, schedule=(stalled, crashed)))
+    assert result.verdict == "pass", result.why
+
+
+# When it fails.
+
+
+@pytest.mark.thorough
+def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
+    document = explore(f"{SCRIPTED} --set system.broken=log-after-send")
+    assert (document["failed"], document["exit_code"]) == (1, 1)
+    assert document["untried_single_faults"]
+    [failure] = document["groups"]
+    repeated = chaosctl(f"run --simulate --json {failure['file']}")
+    assert repeated.exit_code == 1
+    assert json.dumps(failure["why"]) in repeated.stdout
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
+def test_it_goes_on_until_it_finds_the_expected_failure(broken):
+    expect = f'expect={{verdict="fail", violates=["{TWO_PHASE_COMMIT.broken[broken].violates}"]}}'
+    # A search extends a run only until some check fails. This grace period is long enough for all checks.
+    assert explore(f"{SCRIPTED} --set system.broken={broken} --set grace=3s --set '{expect}'")["exit_code"] == 0
+
+
+def test_an_experiment_that_fails_without_faults_is_not_explored():
+    with installed(next(mutant for mutant in MUTANTS if str(mutant) == "two-phase-commit.overdraws")):
+        document = explore(EXPERIMENTS["two-phase-commit/explore-doubled"])
+    assert (document["runs"], document["exit_code"]) == ({"no fault": 1}, 1)
