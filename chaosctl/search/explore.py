@@ -23,7 +23,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
-from chaosctl.search.schedules import operator_commands, single_faults
+from chaosctl.search.schedules import is_tolerated, operator_commands, single_faults
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
 from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions, SweepRunner
@@ -97,8 +97,10 @@ def _try_single_faults(runner: SweepRunner, limit: int | None, seconds: float | 
         state.notes.append("Not tried: single faults, because they need a run without faults that has passed.")
         return
 
-    faults = sorted(single_faults(plan_of(without_faults)))
+    plan = plan_of(without_faults)
+    faults = sorted(single_faults(plan))
     random_stream(without_faults.seed, "explore").shuffle(faults)  # A search that stops early samples the whole run.
+    faults = [fault for fault in faults if is_tolerated(fault, plan.subject)]
     state.single_fault_count = len(faults)
     runner.run_schedules([replace(without_faults, schedule=(fault,)) for fault in faults[:limit]], seconds)
 

@@ -96,13 +96,13 @@ class FaultDurations(NamedTuple):
 
 
 def single_faults(plan: Plan, max_occurrences: int = MAX_OCCURRENCES) -> list[PlacedFault]:
-    """Simulate a plan, and return each fault at each of its sites that the subject claims to tolerate, by time."""
+    """Simulate a plan, and return each fault at each of its sites, in time order."""
     recording = record_in_memory(plan, messages_wanted=True, report_points=True)
-    faults = [fault for site in reached_sites(recording, max_occurrences) for fault in faults_at(site)]
-    return [fault for fault in faults if _is_tolerated(fault, plan.subject)]
+    return [fault for site in reached_sites(recording, max_occurrences) for fault in faults_at(site)]
 
 
-def _is_tolerated(fault: PlacedFault, subject: Subject) -> bool:
+def is_tolerated(fault: PlacedFault, subject: Subject) -> bool:
+    """Return whether the subject claims to survive a fault. A failure under any other one would be no bug."""
     site, action = fault
     if site.is_point:
         needed = {"stall" if action == "stall" else "crash-minority"}

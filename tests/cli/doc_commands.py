@@ -140,11 +140,10 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *arguments = words
-    if name == "explore" and any(_experiment_contains(word, SERVICE_HEADER) for word in arguments):
-        return ["validate", *(word for word in arguments if word.endswith(".toml"))]
     applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
-    if applications:
-        return ["validate", *applications]
+    services = [word for word in arguments if name == "explore" and _experiment_contains(word, SERVICE_HEADER)]
+    if applications or services:
+        return ["validate", *(applications or services)]
     if name == "run" and "--simulate" not in arguments:
         needs_processes = any(_experiment_contains(word, "command = ", SERVICE_HEADER) for word in arguments)
         return ["validate", *arguments] if needs_processes else ["run", "--simulate", *arguments]

@@ -94,9 +94,13 @@ def test_an_interrupted_exploration_does_not_pass_and_is_resumed(workers):
     assert len(workers.jobs) == len(set(workers.jobs)) == 7
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("pattern", "is_tolerated"), [("raft", False), ("single", True)])
-def test_a_request_is_duplicated_only_if_the_pattern_tolerates_that(pattern, is_tolerated):
-    faults = single_faults(plan_of(SeedJob(f'system.pattern = "{pattern}"\nduration = "500ms"\nworkload.rate = 10', 0)))
+def test_a_request_is_duplicated_only_if_the_pattern_tolerates_that(workers, pattern, is_tolerated):
+    workers.verdict_of = lambda _job: "pass"
+    Path("short.toml").write_text(f'system.pattern = "{pattern}"\nduration = "500ms"\nworkload.rate = 10')
+    explore("short.toml --seeds 1 --limit 10000")
+    faults = [fault for job in workers.jobs for fault in job.schedule or ()]
     assert any(action == "duplicate" and site.node == "c1" for site, action in faults) == is_tolerated
 
 
@@ -109,7 +113,7 @@ def test_only_operator_commands_are_kept():
 @pytest.mark.processes
 @pytest.mark.thorough
 def test_a_node_on_processes_gets_faults_although_its_file_has_none():
-    document = explore(f"{ECHO} --seeds 1 --set faults=[] --set duration=2s")
+    document = explore(f"{ECHO} --seeds 1 --set faults=[] --set expect.thresholds=[] --set duration=2s")
     assert (document["runs"], document["failed"]) == ({"random faults": 1}, 0)
     assert load_file(next(Path("results").glob("*/latest/experiment.toml")), catalogue()).faults
 

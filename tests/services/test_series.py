@@ -126,7 +126,8 @@ class FakeRuns:
         copytree(self.real_run.folder, self.folders[-1])
         is_suspected, word = (True, "unknown") if word == "suspected" else (False, word)
         verdict = replace(self.real_run.verdict, verdict=Verdict(word), as_expected=word == "pass", why="Who knows.")
-        verdict = replace(verdict, is_suspected=is_suspected)
+        checks = {name: replace(check, is_suspected=is_suspected) for name, check in verdict.checks.items()}
+        verdict = replace(verdict, checks=checks)
         info = replace(self.real_run.recording.info, load_end_ns=int(steps_s * 1e9))
         recording = copy(self.real_run.recording)
         recording.info = info

@@ -131,11 +131,3 @@ def test_metrics_fit_a_narrow_terminal():
     lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=52).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 52
-
-
-def test_determinism_shows_the_first_difference():
-    first = {"seed": 3, "place": "draw of node/n1/0, number 7", "before": "a", "first": "0.1", "second": "0.2"}
-    lines = sweep_text.render_determinism({"experiment": "split", "seeds": 5, "differ": [first]}, ASCII).splitlines()
-    assert lines[0] == "x FAIL  split: 4 of 5 seeds gave the same result twice"
-    assert lines[1] == "  seed 3 first differs in draw of node/n1/0, number 7"
-    assert [line.split() for line in lines[2:5]] == [["before", "a"], ["first", "0.1"], ["second", "0.2"]]
