@@ -110,7 +110,7 @@ class _Series:
         """Run a plan and count it. A busy machine can leave any run unknown, so such a run gets a second attempt."""
         run = self._run_once(plan, what)
         if run.verdict.verdict == "unknown":
-            if run.verdict.is_suspected:  # A pass of the second attempt cannot rule out a rare bug.
+            if run.verdict.has_suspected_check:  # A pass of the second attempt cannot rule out a rare bug.
                 self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))
             self.state.notes.append(f"Seed {plan.seed} was repeated, because it was unknown: {run.verdict.why}")
             run = self._run_once(run.plan.again(), f"{what} again")

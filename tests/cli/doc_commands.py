@@ -141,7 +141,8 @@ def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *arguments = words
     applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
-    services = [word for word in arguments if name == "explore" and _experiment_contains(word, SERVICE_HEADER)]
+    explored = [word for word in arguments if name == "explore" and word.endswith(".toml")]
+    services = [file for file in explored if _experiment_contains(file, SERVICE_HEADER)]
     if applications or services:
         return ["validate", *(applications or services)]
     if name == "run" and "--simulate" not in arguments:

@@ -46,7 +46,7 @@ def schema_errors(definition, document):
             "compare ask.toml --vary system.nodes=0..1 --seeds 1 --json "
             '--set expect.thresholds=[{metric="availability",min=0.5}]',
         ),
-        ("sweep", "explore ask.toml --seeds 1 --workers 1 --json"),
+        ("explore", "explore ask.toml --seeds 1 --workers 1 --json"),
         ("list", "list --json"),
         ("new", "new mine --pattern paxos --json"),
         ("validate", "validate ask.toml --json"),
