@@ -84,7 +84,7 @@ def test_progress_appears_on_a_terminal(tmp_path):
         check=True,
     )
     os.close(terminal)
-    assert b"seeds/s" in os.read(controller, 10_000)
+    assert b"runs/s" in os.read(controller, 10_000)
 
 
 @pytest.mark.parametrize(
