@@ -1,6 +1,6 @@
 """One run as a job for a worker: an experiment and a seed go in, and a small result comes out.
 
-Sweeps, baselines and comparisons are made of such jobs. There are three ways to run one:
+Sweeps, explorations, baselines and comparisons are made of such jobs. There are three ways to run one:
 
 - `run_seed` simulates it in memory. It writes no files, because the seed can reproduce the run later.
 - `record_seed` does reproduce it, into a folder, when a user wants a report of that seed.
@@ -8,7 +8,6 @@ Sweeps, baselines and comparisons are made of such jobs. There are three ways to
 """
 
 import re
-import time
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
@@ -30,7 +29,9 @@ from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_drawn, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects.subject import Subject
-from chaosctl.search.pool.local import JobFailure
+from chaosctl.search.pool import simulation_pool
+from chaosctl.search.pool.local import JobFailure, JobRunner
+from chaosctl.search.schedules import FaultDurations, Schedule, with_schedule
 from chaosctl.search.swarm import draw_experiment
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
@@ -50,12 +51,19 @@ class SeedJob:
     """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
     fixed_keys: tuple[str, ...] = ()
     """See `draw_experiment`."""
+    schedule: Schedule | None = None
+    """The placed faults that replace those of the experiment. Empty for a run without faults."""
+
+    @property
+    def has_chosen_faults(self) -> bool:
+        return self.swarm or self.schedule is not None
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
     """The summary of one run, and a line of a sweep's log. `name=` gives a field's key in that log."""
 
     seed: int
+    schedule: Schedule | None = None
     verdict: str
     """One of pass, fail, unknown and RUN_ERROR_VERDICT."""
     as_expected: bool
@@ -82,13 +90,12 @@ class SeedResult(msgspec.Struct, kw_only=True):
     missed: dict[str, list[str]] = {}
     """In a swarm, those of `Subject.steps` that did not occur."""
     simulated_s: float = 0.0
-    wall_s: float = 0.0
     folder: str = msgspec.field(default="", name="run")
     """Empty for a simulation, which writes no files."""
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:
-        """Return the verdict and metrics of a run. The counts and times, which only sweeps need, stay 0."""
+        """Return the verdict and metrics of a run. What only sweeps need, such as the times, stays 0."""
         verdict = run.verdict
         values = dict(_values_by_key(run.metrics))
         return cls(
@@ -104,6 +111,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
             upper_bounds={key: value.upper_bound for key, value in values.items() if value.bounds},
             is_disturbed=bool(verdict.disturbance),
             is_complete=run.recording.complete,
+            faults=dict(Counter(row.kind for row in run.recording.faults if row.phase == "healed" and row.touched)),
             folder=str(run.folder or ""),
         )
 
@@ -122,12 +130,11 @@ def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
 
 def run_seed(job: SeedJob) -> SeedResult:
     """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
-    started = time.perf_counter()
     try:
-        run = simulate_drawn(plan_of(job)) if job.swarm else simulate_to_verdict(plan_of(job), None)
+        run = simulate_drawn(plan_of(job)) if job.has_chosen_faults else simulate_to_verdict(plan_of(job), None)
     except RunError as error:
-        return SeedResult.of_error(job.seed, error)
-    return _summarize_run(job, run, time.perf_counter() - started)
+        return msgspec.structs.replace(SeedResult.of_error(job.seed, error), schedule=job.schedule)
+    return _summarize_run(job, run)
 
 
 @dataclass(frozen=True)
@@ -141,7 +148,6 @@ class ProcessRunner:
     ) -> Generator[tuple[SeedJob, SeedResult | JobFailure]]:
         """Yield each job with its result. A run is never cut short, so `jobs` must end when the time is up."""
         for job in jobs:
-            started = time.perf_counter()
             try:
                 run = run_slow_enough(plan_of(job), self.results_folder, needs_metrics=True)
             except RunError as error:
@@ -149,7 +155,14 @@ class ProcessRunner:
                 continue
             if run.interrupted:
                 raise KeyboardInterrupt
-            yield job, _summarize_run(job, run, time.perf_counter() - started)
+            yield job, _summarize_run(job, run)
+
+
+def workers_for(plan: Plan, results: Path, dask: str | None, count: int | None) -> JobRunner[SeedJob, SeedResult]:
+    """Return a pool for the jobs of a plan that can be simulated, and otherwise a `ProcessRunner`."""
+    if plan.subject.default_runtime == "simulation":
+        return simulation_pool(run_seed, dask, count)
+    return ProcessRunner(results)
 
 
 def record_seed(job: SeedJob, results_folder: Path) -> RunResult:
@@ -162,6 +175,8 @@ def plan_of(job: SeedJob) -> Plan:
     experiment = _load(job.experiment_toml)
     if job.swarm:
         experiment = draw_experiment(experiment, job.seed, job.fixed_keys)
+    if job.schedule is not None:
+        experiment = with_schedule(experiment, job.schedule, FaultDurations.of(experiment))
     return make_plan(experiment, job.seed)
 
 
@@ -178,22 +193,26 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
                 yield intern(str(MetricKey.of(metric, value))), value  # Every seed repeats these keys.
 
 
-def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
+def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
-    missed = _missed_steps(run.plan.subject, event_counts) if job.swarm else {}
-    if missed and "system.pattern" in job.fixed_keys:  # Other seeds have another pattern.
+    missed = (
+        _missed_steps(run.plan.subject, event_counts) if job.has_chosen_faults and recording.info.is_simulated else {}
+    )
+    if missed and "system.pattern" in (
+        *job.fixed_keys,
+        *run.plan.experiment.swarm,
+    ):  # Other seeds have another pattern.
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
-    if job.swarm and result.verdict == "unknown" and not result.is_suspected:
+    if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:
         result.why = result.why.partition(". ")[0]  # The rest is advice on a file that the user has not written.
     return msgspec.structs.replace(
         result,
-        faults=dict(Counter(row.kind for row in recording.faults if row.phase == "healed" and row.touched)),
+        schedule=job.schedule,
         leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
         missed=missed,
         simulated_s=recording.info.end_ns / NS_PER_S,
-        wall_s=wall_s,
     )
 
 

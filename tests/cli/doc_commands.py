@@ -140,11 +140,11 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *arguments = words
-    if name == "run":
-        arguments = _without_option(arguments, "--time")
     applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
-    if applications:
-        return ["validate", *applications]
+    explored = [word for word in arguments if name == "explore" and word.endswith(".toml")]
+    services = [file for file in explored if _experiment_contains(file, SERVICE_HEADER)]
+    if applications or services:
+        return ["validate", *(applications or services)]
     if name == "run" and "--simulate" not in arguments:
         needs_processes = any(_experiment_contains(word, "command = ", SERVICE_HEADER) for word in arguments)
         return ["validate", *arguments] if needs_processes else ["run", "--simulate", *arguments]
@@ -162,7 +162,7 @@ def fast_version(words: list[str]) -> list[str]:
 def _shorten_search(words: list[str]) -> list[str]:
     """Return a search with few seeds or schedules, and any other command unchanged."""
     name, *arguments = words
-    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
+    limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--seeds", "20")}
     if name not in limits:
         return words
 

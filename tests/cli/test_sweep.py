@@ -84,7 +84,7 @@ def test_progress_appears_on_a_terminal(tmp_path):
         check=True,
     )
     os.close(terminal)
-    assert b"seeds/s" in os.read(controller, 10_000)
+    assert b"runs/s" in os.read(controller, 10_000)
 
 
 @pytest.mark.parametrize(
@@ -98,12 +98,6 @@ def test_invalid_option_is_rejected(arguments, message):
     result = CliRunner().invoke(app, ["sweep", str(EXPERIMENTS["paxos/lossy"]), *arguments])
     assert isinstance(result.exception, BadInput)
     assert message in str(result.exception)
-
-
-def test_determinism_check_reports_its_seed_count(tmp_path):
-    result = run_sweep("--seeds", "2", "--check-determinism", "--json", cwd=tmp_path)
-    assert result.returncode == 0
-    assert json.loads(result.stdout) == {"schema": 1, "experiment": "paxos-lossy", "seeds": 2, "differ": []}
 
 
 def list_processes_in(group):

@@ -20,6 +20,9 @@ ALL_PASSED = {
     "swarm": False,
     "choices": {},
     "seeds": 2000,
+    "runs": {},
+    "untried_single_faults": 0,
+    "notes": [],
     "earlier": 0,
     "passed": 2000,
     "failed": 0,
@@ -47,6 +50,8 @@ QUANTILES = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.999
 
 def render_with(**changes):
     """Return the report of ALL_PASSED with some fields replaced."""
+    for key in changes.keys() & {"groups", "unknown", "broken"}:
+        changes[key] = [{"fault": "", "run": "", "file": ""} | group for group in changes[key]]
     return sweep_text.render(ALL_PASSED | changes, ASCII)
 
 
@@ -77,7 +82,8 @@ def test_swarm_choices_are_listed():
     chosen = '  Each seed chose: system.nodes = 3 or 5; system.pattern = "ring" or "bully"'
     assert chosen in render_with(swarm=True, choices=choices).splitlines()
     assert (
-        "  The table [swarm] of the file had no effect. It needs --swarm." in render_with(choices=choices).splitlines()
+        "  The table [swarm] of the file had no effect. It needs `chaosctl explore`."
+        in render_with(choices=choices).splitlines()
     )
     assert "swarm" not in render_with()
 
@@ -125,11 +131,3 @@ def test_metrics_fit_a_narrow_terminal():
     lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=52).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 52
-
-
-def test_determinism_shows_the_first_difference():
-    first = {"seed": 3, "place": "draw of node/n1/0, number 7", "before": "a", "first": "0.1", "second": "0.2"}
-    lines = sweep_text.render_determinism({"experiment": "split", "seeds": 5, "differ": [first]}, ASCII).splitlines()
-    assert lines[0] == "x FAIL  split: 4 of 5 seeds gave the same result twice"
-    assert lines[1] == "  seed 3 first differs in draw of node/n1/0, number 7"
-    assert [line.split() for line in lines[2:5]] == [["before", "a"], ["first", "0.1"], ["second", "0.2"]]

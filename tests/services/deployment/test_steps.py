@@ -159,7 +159,9 @@ def test_one_renamed_step_of_a_saved_plan_does_what_it_did_there(bug, name, link
 def test_a_saved_plan_loads_as_the_same_experiment(keys):
     experiment = plan(keys, "none").experiment
     Path("saved.toml").write_text(dump(experiment))
-    assert load_plan(Path("saved.toml"), seed=1, overrides=(), simulate=False).experiment == experiment
+    saved = load_plan(Path("saved.toml"), seed=1, overrides=(), simulate=False)
+    assert saved.experiment == experiment
+    assert saved.subject.has_default_plan
 
 
 @pytest.mark.processes
