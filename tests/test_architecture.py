@@ -142,7 +142,7 @@ from chaosctl.cli.app import app
 
 assert chaosctl.run("paxos/one-accepts", simulate=True)
 run = "run --simulate paxos/one-accepts"
-for command in (run, f"{run} --json", "report --markdown", "report --html --junit", "check"):
+for command in (run, f"{run} --json", "report --markdown", "report --html --junit junit.xml", "check"):
     assert CliRunner().invoke(app, command).exit_code == 0, command
 print(*sys.modules)
 """

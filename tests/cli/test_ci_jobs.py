@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from tests.cli.doc_commands import yaml_blocks
-from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, red_suites
 
 ROOT = Path(__file__).parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
@@ -98,7 +98,7 @@ def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_
     assert [script.returncode for script in scripts] == [0, 1, 0], [script.stderr for script in scripts]
     assert f"::error file={Path(inputs['experiments'], 'bad.toml')},line=7" in scripts[1].stderr.decode()
     assert "latency-p50" in (tmp_path / "summary").read_text()
-    assert [is_red(file) for file in sorted(uploaded.glob("*/2*/junit.xml"))] == [True, False]
+    assert red_suites(uploaded / "junit.xml") == [True, False]
     for name in ("good", "bad"):
         [page] = uploaded.glob(f"{name}/2*/report.html")
         assert str(page.relative_to(uploaded)) in (uploaded / "index.html").read_text()
@@ -115,10 +115,9 @@ def test_the_page_has_a_valid_job_and_every_input():
     assert [name for name in ACTION["inputs"] if f"\n| `{name}` |" not in PAGE.read_text("utf-8")] == []
 
 
-def test_gitlab_job_finds_its_junit_files():
+def test_gitlab_job_finds_its_junit_file():
     write_experiments(Path("chaos"))
     job = yaml_blocks(PAGE)[1]["chaos"]
-    _install, run, report = (shlex.split(line)[1:] for line in job["script"] + job["after_script"])
+    _install, run = (shlex.split(line)[1:] for line in job["script"])
     assert CliRunner().invoke(app, [*run, "--simulate"]).exit_code == 1
-    assert CliRunner().invoke(app, report).exit_code == 0
-    assert [is_red(file) for file in sorted(Path().glob(job["artifacts"]["reports"]["junit"]))] == [True, False]
+    assert red_suites(job["artifacts"]["reports"]["junit"]) == [True, False]

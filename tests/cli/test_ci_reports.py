@@ -42,9 +42,15 @@ def is_red(junit_file):
     return root.get("failures") != "0" or root.get("errors") != "0"
 
 
+def red_suites(junit_file):
+    """Return for each experiment in a JUnit file whether it has failed."""
+    return [(suite.get("failures"), suite.get("errors")) != ("0", "0") for suite in ET.parse(junit_file).getroot()]  # noqa: S314 - ours.
+
+
 def test_junit_covers_exactly_the_last_command(run_chaosctl):
     def report_colours():
-        return ["red" if is_red(file) else "green" for file in run_chaosctl("report --junit").stdout.split()]
+        run_chaosctl("report --junit junit.xml")
+        return ["red" if is_failed else "green" for is_failed in red_suites("junit.xml")]
 
     # Each report is written twice, because `report` itself must not count as the last command.
     assert run_chaosctl("run --simulate -q bad.toml good.toml").exit_code != 0
@@ -67,5 +73,5 @@ def test_check_prints_json_for_unreadable_inputs(run_chaosctl):
 def test_junit_reports_an_invalid_experiment_in_a_fresh_checkout(run_chaosctl):
     assert run_chaosctl("run --simulate good.toml --set system.pattern=singel").exit_code
 
-    [report] = map(ET.parse, run_chaosctl("report --junit").stdout.split())
+    [report] = map(ET.parse, run_chaosctl("report --junit junit.xml").stdout.split())
     assert "singel" in report.findtext(".//error")

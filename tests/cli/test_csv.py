@@ -23,7 +23,7 @@ def rows_of(command):
 @pytest.mark.processes
 def test_report_and_sweep_agree_with_the_recorded_metrics():
     write({"it.toml": ENDLESS_OUTAGE})
-    metrics = json.loads(chaosctl("run --simulate --json it.toml").stdout)["metrics"]
+    metrics = json.loads(chaosctl("run --simulate --json --all it.toml").stdout)["metrics"]
     recorded = [
         (name, value["value"], metric["unit"], str(bool(value["extra"].get("at_least"))))
         for name, metric in metrics.items()

@@ -283,7 +283,7 @@ def test_an_error_in_a_role_fails_the_run_with_its_line(repository, runtime):
     write_with_sibling(repository, FIXED_IDS)
     place = plant_error(repository / "protocol" / "roles.py", "self.last += 1")
     run_chaosctl(f"run {runtime} --set recovery_timeout=1s repository/ids.toml", exit_code=1)
-    why = json.loads(run_chaosctl("report --json"))["verdict"]["why"]
+    why = json.loads(run_chaosctl("report --json --all"))["verdict"]["why"]
     assert f"Error in your code: {place}" in why
     assert "on_exit" not in why, "a restart would hide the error"
 
@@ -306,7 +306,7 @@ def test_a_run_folder_cannot_bring_code(repository):
     run_chaosctl(f"check {folder}")
     for name in ("own_keys.py", "corrupt.py", "busiest_node.py"):
         (folder / name).write_text("open('executed', 'w').close()")
-    for options in ("--all", "--json", "--markdown", "--html --junit"):
+    for options in ("--all", "--json", "--markdown", "--html --junit junit.xml"):
         run_chaosctl(f"report {folder} {options}")
     for name in ("check", "replay", "shrink"):
         with pytest.raises(chaosctl.BadInput, match="you have never run"):

@@ -72,14 +72,14 @@ def test_check_of_a_history_matches_the_schema(run_json):
 
 
 def test_baseline_comparison_matches_the_schema(run_json):
-    CliRunner().invoke(app, ["report", "--save-baseline", "ask.toml"])
+    CliRunner().invoke(app, ["run", "--simulate", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")
     baseline = json.loads(file.read_text())
     latencies = baseline["metrics"]["latency-p50/all"]
     baseline["metrics"]["latency-p50/all"] = [latency / 2 for latency in latencies]  # So that today is worse.
     file.write_text(json.dumps(baseline))
 
-    document = run_json("run", "--simulate", "ask.toml", "--baseline", "--json")
+    document = run_json("run", "--simulate", "ask.toml", "--baseline", "--json", "--all")
 
     assert document["baseline"]["worse"] == 1
     assert schema_errors("baseline", document) == []

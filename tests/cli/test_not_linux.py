@@ -24,7 +24,12 @@ def chaosctl(tmp_path):
 @pytest.mark.thorough
 def test_simulation_check_report_and_sweep_work(chaosctl):
     name = "paxos/no-fault"
-    for command in (f"run --simulate {name}", "check", "report --html --junit", f"sweep {name} --seeds 1 --workers 1"):
+    for command in (
+        f"run --simulate {name}",
+        "check",
+        "report --html --junit junit.xml",
+        f"sweep {name} --seeds 1 --workers 1",
+    ):
         result = chaosctl(*command.split())
         assert (result.returncode, result.stderr) == (0, ""), command
 

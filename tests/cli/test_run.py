@@ -128,8 +128,8 @@ def test_all_experiments_run_and_the_worst_verdict_counts(program):
 @pytest.mark.thorough
 def test_json_agrees_across_commands(program):
     file = program.write(echo_experiment("wrong"))
-    run_document = json.loads(program.run("run", "--json", file).stdout)
-    report_document = json.loads(program.run("report", "--json").stdout)
+    run_document = json.loads(program.run("run", "--json", "--all", file).stdout)
+    report_document = json.loads(program.run("report", "--json", "--all").stdout)
     check_result = program.run("check", "--json")
     assert run_document["verdict"]["verdict"] == "fail"
     assert report_document == run_document

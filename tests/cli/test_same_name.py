@@ -41,11 +41,11 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     for named in ([], ["ask"]):
         assert "! ask (bad/ask.toml --simulate) was not as expected" in chaosctl("report", *named).stdout
         assert "FAIL: ask (bad/ask.toml --simulate)" in chaosctl("report", "--markdown", *named).stdout
-        documents = [json.loads(line) for line in chaosctl("report", "--json", *named).stdout.splitlines()]
+        documents = [json.loads(line) for line in chaosctl("report", "--json", "--all", *named).stdout.splitlines()]
         verdicts = {document["origin"]["file"]: document["verdict"]["verdict"] for document in documents}
         assert verdicts == {"bad/ask.toml": "fail", "good/ask.toml": "pass"}
 
-    suites = [parse(file).find("testsuite") for file in chaosctl("report", "--junit").stdout.split()]  # noqa: S314 - ours.
+    suites = parse(chaosctl("report", "--junit", "junit.xml").stdout.strip()).getroot()  # noqa: S314 - ours.
     failures = {suite.find("testcase").get("classname"): suite.get("failures") != "0" for suite in suites}
     assert failures == {"ask (bad/ask.toml --simulate)": True, "ask (good/ask.toml --simulate)": False}
 
@@ -59,7 +59,7 @@ def test_other_options_do_not_replace_a_failure():
     chaosctl("run", "--simulate", file)
 
     assert index_title() == "1 of 2 not as expected"
-    report = chaosctl("report", "--json")
+    report = chaosctl("report", "--json", "--all")
     assert json.loads(report.stdout)["verdict"]["verdict"] == "pass"
     assert "--set expect.thresholds" in report.stderr
     assert "not as expected" not in chaosctl("report", str(Path("results/ask/latest").resolve())).output

@@ -10,7 +10,7 @@ import pytest
 
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 from chaosctl.support.errors import BadInput, MissingRequirement
-from tests.cli.test_ci_reports import PASSING_EXPERIMENT, is_red
+from tests.cli.test_ci_reports import PASSING_EXPERIMENT, red_suites
 from tests.cli.test_folders import chaosctl, write
 
 BLAME = re.compile(
@@ -54,8 +54,8 @@ def test_no_report_of_an_interrupted_run_blames_its_file(expect):
     assert run.exit_code == 130
     assert "0 as expected, 0 not as expected, 2 not finished." in run.stdout
 
-    junit, not_started = chaosctl("report --junit").stdout.split()
-    assert is_red(not_started)
+    [junit] = chaosctl("report --junit junit.xml").stdout.split()
+    assert red_suites(junit) == [True, True]
     page, _index = chaosctl("report --html").stdout.split()
     printed = [chaosctl(words).stdout for words in ("report --all", "report --markdown", "report --json", "check a")]
     for text in [run.stdout, Path(junit).read_text("utf-8"), Path(page).read_text("utf-8"), *printed]:

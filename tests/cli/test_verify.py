@@ -81,8 +81,8 @@ def test_counterexample_is_a_run_without_metrics():
     checked = json.loads(run_chaosctl(f"check {run} --write --json", ExitCode.REGRESSED))
     assert (checked["metrics"], checked["availability"]) == ({}, [])
     assert "byte for byte" in run_chaosctl(f"replay {run}")
-    run_chaosctl("report --junit --html")
-    assert "<failure" in (run / "junit.xml").read_text()
+    run_chaosctl("report --junit junit.xml --html")
+    assert "<failure" in Path("junit.xml").read_text()
     page = re.sub(r"(?s)<(style|script)>.*?</\1>", "", (run / "report.html").read_text())
     for report in (run_chaosctl("report --all"), run_chaosctl("report --markdown"), page):
         assert "Every step is shown" in report

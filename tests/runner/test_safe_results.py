@@ -149,7 +149,7 @@ def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
 def test_no_command_writes_through_a_link(run_folder, tmp_path):
     for name in ("report.html", "junit.xml", "../sweep"):
         (run_folder / name).symlink_to(tmp_path / "outside")
-    assert "report.html" in run_command("report", "--html", "--junit")
+    assert "report.html" in run_command("report", "--html", "--junit", str(run_folder / "junit.xml"))
     run_command("check", "--write")
     assert "is a link" in run_command("sweep", "a.toml")
     assert not (tmp_path / "outside").exists()

@@ -7,6 +7,7 @@ written by hand. The others save a real one for a short experiment, and edit it 
 import json
 import re
 import shutil
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -185,7 +186,15 @@ def saved(tmp_path_factory):
     """A folder with ask.toml, a short experiment, and its baseline."""
     file = tmp_path_factory.mktemp("saved") / "ask.toml"
     file.write_text(SHORT_PAXOS)
-    assert CliRunner().invoke(app, ["report", str(file), "--save-baseline"]).exit_code == 0
+    assert (
+        CliRunner()
+        .invoke(
+            app,
+            ["run", "--simulate", str(file), "--save-baseline", "--results", str(tmp_path_factory.mktemp("results"))],
+        )
+        .exit_code
+        == 0
+    )
     return file.parent
 
 
@@ -299,10 +308,10 @@ def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
     """Assert that `chaosctl report` repeats the text of the run, and that its other formats agree."""
     report = ["report", "--results", str(tmp_path / "results")]
     assert CliRunner().invoke(app, report).stdout == stdout
-    assert json.loads(CliRunner().invoke(app, [*report, "--json"]).stdout)["baseline"]["worse"] == 2
-    assert CliRunner().invoke(app, [*report, "--junit", "--html"]).exit_code == 0
+    assert json.loads(CliRunner().invoke(app, [*report, "--json", "--all"]).stdout)["baseline"]["worse"] == 2
+    assert CliRunner().invoke(app, [*report, "--junit", "junit.xml", "--html"]).exit_code == 0
     (folder,) = tmp_path.glob("results/ask/2*")
-    assert 'failures="1"' in (folder / "junit.xml").read_text()
+    assert 'failures="1"' in Path("junit.xml").read_text()
     page = (folder / "report.html").read_text()
     assert "<title>fail: ask is worse than its baseline</title>" in page
     assert page.index(sentence) < page.index("latency-p50") < page.index("PASS")
@@ -348,8 +357,8 @@ def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
         assert f"chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
 
     assert "UNKNOWN: ask cannot be compared" in CliRunner().invoke(app, ["report", "--markdown"]).stdout
-    CliRunner().invoke(app, ["report", "--junit", "--html"])
-    assert 'errors="1"' in (tmp_path / "results/ask/latest/junit.xml").read_text()
+    CliRunner().invoke(app, ["report", "--junit", "junit.xml", "--html"])
+    assert 'errors="1"' in Path("junit.xml").read_text()
     for page in ("ask/latest/report.html", "index.html"):
         assert "cannot be compared with its baseline" in (tmp_path / "results" / page).read_text()
 

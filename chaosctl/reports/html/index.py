@@ -213,7 +213,7 @@ def _sweep_entry(file: Path) -> Entry:
     html = _search_page(file, lambda: sweep_page(document, failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    tested = f"{file.stem}; {sweep_text.tested_line(document).removeprefix('Tested: ')}"
+    tested = f"{file.stem}; {sweep_text.tested_line(document)}"
     return Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
 
 
@@ -222,7 +222,7 @@ def _verify_entry(file: Path) -> Entry:
     html = _search_page(file, lambda: verify_page(document, file.parent))
     headline = verify_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    tested = f"verify; {verify_text.tested_line(document).removeprefix('Tested: ')}"
+    tested = f"verify; {verify_text.tested_line(document)}"
     return Entry(headline, tone, " ".join(verify_text.summary(document)), tested, html)
 
 

@@ -55,7 +55,7 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     return "\n".join(
         [
             str(headline(document, symbols)),
-            *(f"  {line}" for line in [*summary(document), tested_line(document)]),
+            *(f"  {line}" for line in [*summary(document), f"Tested: {tested_line(document)}"]),
             *(
                 fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False)
                 for line in coverage(document)
@@ -106,7 +106,7 @@ def tested_line(document: SweepDocument) -> str:
     elif speed is not None and speed >= 0.1:  # One decimal cannot show less.
         seeds += f", {speed:,.1f} seeds per second"
     clients = CLIENT_KINDS.get(document["client_kind"], "")
-    return "Tested: " + join_nonempty(", ", printable(document["system"]), clients, document["runtime"], seeds)
+    return join_nonempty(", ", printable(document["system"]), clients, document["runtime"], seeds)
 
 
 def coverage(document: SweepDocument) -> Iterator[str]:

@@ -31,7 +31,7 @@ LABEL_COLUMNS = 14
 def render(document: VerifyDocument, symbols: Symbols, width: int = 100) -> str:
     """Return the report, wrapped to about `width` columns."""
     lines = [str(headline(document, symbols))]
-    lines += [_wrapped("  ", sentence, width) for sentence in [*summary(document), tested_line(document)]]
+    lines += [_wrapped("  ", sentence, width) for sentence in [*summary(document), f"Tested: {tested_line(document)}"]]
     if violation := document["counterexample"]:
         lines.append("")
         lines += [_wrapped(f"{number:>4}  ", text, width) for number, text in step_rows(violation)]
@@ -69,7 +69,7 @@ def tested_line(document: VerifyDocument) -> str:
     """Return the system under test, and the work of the whole search."""
     counts = {"state": document["states"]} | ({"seed": document["swarm"]["seeds"]} if document["swarm"] else {})
     work = ", ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
-    return f"Tested: {printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
+    return f"{printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
 
 
 def step_rows(violation: Violation) -> Iterator[tuple[str, str]]:

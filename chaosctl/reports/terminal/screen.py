@@ -11,9 +11,9 @@ from rich.text import Text
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.reports.details.harm import failed_checks
 from chaosctl.reports.details.tables import problem_lines
 from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.sequence.steps import Note
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.facts import fact_rows
@@ -67,7 +67,8 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     """Return about `limit` rows: the steps of a protocol, the diagram of a failure, the steps of a plan, or facts."""
     if outline := summary.outline:
         return parts.outline_block(outline, outline.shortened(limit), symbols, width)
-    if failed_checks(summary.run) and (diagram := summary.diagram):
+    diagram = summary.diagram if summary.verdict == "fail" else None
+    if diagram and isinstance(last := diagram.steps[-1], Note) and last.kind == "violation":
         steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
         return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
     if (episodes := summary.episodes) and len(episodes.shown) > MIN_TIMELINE_ROWS:

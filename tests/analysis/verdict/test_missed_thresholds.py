@@ -121,7 +121,7 @@ expect.thresholds = [{ metric = "availability", min = "99%" }]
 def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
     Path("crash.toml").write_text(LEADER_CRASH)
     screen = CliRunner().invoke(app, ["run", "--simulate", "crash.toml"]).stdout
-    diagram = screen.partition("Tested:")[2].partition("\n\n")[0]
+    diagram = screen.split("\n\n")[-2]
     assert "which was down" in " ".join(screen.split())
     assert "net-timeout" in diagram
     assert "vote" not in diagram.replace("voter", "")

@@ -92,7 +92,7 @@ def test_a_search_that_was_cut_short_does_not_pass():
         report = run_chaosctl("report", report_format).stdout
         assert "unknown" in report[:200].lower()
         assert "--limit" in report
-    junit = Path(run_chaosctl("report", "--junit").stdout.strip())
+    junit = Path(run_chaosctl("report", "--junit", "junit.xml").stdout.strip())
     assert '<error message="unknown' in junit.read_text()
     assert run_chaosctl("check", "--write").returncode == ExitCode.UNKNOWN, "its one run alone would pass"
 
@@ -128,7 +128,7 @@ kind = "race"
 when = {{ from = "api", to = "bank", message = "POST /o-*" }}
 against = "itself"
 """)
-    process = run_chaosctl("run", "race.toml", "--json")
+    process = run_chaosctl("run", "race.toml", "--json", "--all")
     assert process.returncode == ExitCode.REGRESSED, process.stderr or process.stdout
     assert "happened twice" in process.stdout
 
@@ -164,7 +164,7 @@ def test_a_regression_test_passes_after_the_fix():
     assert run_chaosctl("run", regression_test).returncode == ExitCode.PASSED
 
     # If the application no longer sends the message that the fault aims at, the test must not pass.
-    outdated = run_chaosctl("run", regression_test, "--json", "--set=trials[0].when.message=GET /gone")
+    outdated = run_chaosctl("run", regression_test, "--json", "--all", "--set=trials[0].when.message=GET /gone")
     assert outdated.returncode == ExitCode.UNKNOWN
     assert "none matched" in outdated.stdout
 

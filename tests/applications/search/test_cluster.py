@@ -61,14 +61,24 @@ def test_the_trials_of_a_killed_worker_run_again(cluster):
         result = result_of(process)
     assert_is_whole(result)
     assert "An instance of the application was lost" in result["remarks"][0]
-    assert chaosctl("report", "--html", "--junit").returncode == ExitCode.PASSED
+    assert chaosctl("report", "--html", "--junit", "junit.xml").returncode == ExitCode.PASSED
     assert_nothing_stays()
 
 
 def test_the_run_of_a_killed_worker_runs_again(cluster):
     write_till()
     shutil.copy("till.toml", "other.toml")
-    command = [*CHAOSCTL, "run", "till.toml", "other.toml", "--json", "--dask", cluster.scheduler_address, *SHORT_RUN]
+    command = [
+        *CHAOSCTL,
+        "run",
+        "till.toml",
+        "other.toml",
+        "--json",
+        "--all",
+        "--dask",
+        cluster.scheduler_address,
+        *SHORT_RUN,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         wait_until(lambda: processes("planted_till"))
         kill_a_worker()

@@ -220,7 +220,7 @@ def test_ci_gets_a_case_for_each_request_and_check_needs_no_new_search():
     assert "bank got 2 calls" in Path("summary.md").read_text()
 
     def junit_cases():
-        document = ET.parse(chaosctl("report", "--junit").stdout.strip())  # noqa: S314 - our own.
+        document = ET.parse(chaosctl("report", "--junit", "junit.xml").stdout.strip())  # noqa: S314 - our own.
         return {case.get("name"): case[0].tag for case in document.iter("testcase")}
 
     assert junit_cases() == {"verdict": "failure", "POST /pay/*": "failure", "POST /ship/*": "system-out"}

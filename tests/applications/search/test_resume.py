@@ -113,4 +113,8 @@ def test_a_search_is_not_resumed_while_it_runs_or_for_other_requests_and_passes_
         os.kill(instances()[0], signal.SIGKILL)
     assert "now has POST /send/*" in chaosctl("explore", "till.toml", *options, ACTION="send").stderr
     assert explore(*options)["verdict"] == "pass"
-    assert chaosctl("check").returncode == chaosctl("report", "--html", "--junit").returncode == ExitCode.PASSED
+    assert (
+        chaosctl("check").returncode
+        == chaosctl("report", "--html", "--junit", "junit.xml").returncode
+        == ExitCode.PASSED
+    )

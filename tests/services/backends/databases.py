@@ -142,7 +142,18 @@ def run_case(case: Case) -> Outcome:
         file = Path(folder) / "experiment.toml"
         file.write_text(slow_down(case.text, case.slowdown), encoding="utf-8")
         set_flags = [f"--set={setting}" for setting in settings]
-        command = [sys.executable, "-m", "chaosctl", "run", str(file), *set_flags, "--json", "--results", folder]
+        command = [
+            sys.executable,
+            "-m",
+            "chaosctl",
+            "run",
+            str(file),
+            *set_flags,
+            "--json",
+            "--all",
+            "--results",
+            folder,
+        ]
         process = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     if not process.stdout:
         return Outcome("run error", process.stderr.strip()[-300:] or f"exit code {process.returncode}")

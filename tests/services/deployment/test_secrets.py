@@ -67,7 +67,7 @@ def test_secrets_reach_the_service_but_not_the_results(tmp_path):
 
     os.environ["MINE"] = CREDENTIAL
     assert "made-up" not in run_command("run", "secrets.toml")
-    assert "made-up" not in run_command("report", "--html", "--junit")
+    assert "made-up" not in run_command("report", "--html", "--junit", "junit.xml")
 
     paths = [path for path in (tmp_path / "results").rglob("*") if path.is_file()]
     for path in paths:
