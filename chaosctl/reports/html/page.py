@@ -30,7 +30,7 @@ from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.facts import LEFT_OUT, fact_rows
 from chaosctl.reports.timeline.steps import step_headings
-from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
@@ -132,7 +132,7 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters["printable"] = printable
+    environment.filters |= {"printable": printable, "glue_units": glue_units}
     for name, file in (("page_css", "page.css"), ("page_js", "page.js"), ("logs_js", "logs.js")):
         content = (TEMPLATES / file).read_text(encoding="utf-8")
         environment.globals[name] = Markup(content)  # noqa: S704 - our own files.

@@ -55,7 +55,7 @@ OTHER_HARMS = {
     "lasting split brain": ("leader-steps-down",),
     "crash overlooked": ("strong-completeness",),
 }
-"""These come after the counts of lost writes and stale reads, which say more."""
+"""These say less than a count of lost writes or stale reads, so they are used only if no such harm was found."""
 
 
 def consistency_row(run: StoredRun) -> Row:
@@ -65,7 +65,9 @@ def consistency_row(run: StoredRun) -> Row:
         name: check for name, check in checks.items() if check.rank is not Rank.PROGRESS and name not in OF_LIVENESS
     }
     result = Verdict.worst([check.result for check in of_safety.values()])
-    findings = [*_checked(run, HARMS_OF_WORKLOAD), *_counted(run), *_checked(run, OTHER_HARMS)]
+    findings = [*_checked(run, HARMS_OF_WORKLOAD), *_counted(run)]
+    if not any(is_harm for _, is_harm in findings):
+        findings += _checked(run, OTHER_HARMS)
     harms = [text for text, is_harm in findings if is_harm]
     leaders = list(_overlap_of_leaders(run))
     is_data_harmed = any(check.rank is Rank.DATA for check in failed_checks(run).values())
@@ -96,8 +98,9 @@ def downtime_row(run: StoredRun) -> Row:
     if info.is_counterexample:
         return Row("downtime", "not measured", "a counterexample has no true times")
     if measured := threshold_on(run, "downtime") or overall_value(run, "downtime"):
-        row = row_of(run, "downtime", measured, list(downtime_notes(run.recording)))
-        return row._replace(value=printable(", ".join(downtime_phrases(run.recording, row.value))))
+        phrases = list(downtime_phrases(run.recording, row_of(run, "downtime", measured).value))
+        row = row_of(run, "downtime", measured, list(downtime_notes(run.recording)), "first" if phrases[1:] else "")
+        return row._replace(value=printable(", ".join(phrases)))
     if takeover := overall_value(run, "takeover-time"):
         row = row_of(run, "takeover-time", takeover)
         return row._replace(name="downtime", value=f"{row.value} until the takeover by a new leader")

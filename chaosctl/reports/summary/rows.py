@@ -90,9 +90,12 @@ def row_of(
     name: str,
     measured: MeasuredValue | ThresholdResult,
     notes: Sequence[str] = (),
-    label: str = "threshold",
+    which: str = "",
 ) -> Row:
-    """Return the row of a value with all that limits its meaning, and with its threshold if it has one."""
+    """Return the row of a value with all that limits its meaning, and with its threshold if it has one.
+
+    If the row is to show several values, `which` tells this one apart: "first" or "second".
+    """
     unit = unit_of(run, name)
     overall = overall_value(run, name)
     precision_s = overall.extra.get("precision_s", 0) if overall else 0
@@ -102,10 +105,16 @@ def row_of(
 
     is_disturbed = run.verdict and run.verdict.disturbance and depends_on_time(name)
     polled = f"polled, with a precision of {precision_s:.2g} s" if precision_s else ""
-    notes = ["disturbed" if is_disturbed else "", bounds_text(measured), polled, *notes]
+    bounds = bounds_text(measured)
+    notes = [
+        "disturbed" if is_disturbed else "",
+        f"the {which} is {bounds}" if which and bounds else bounds,
+        polled,
+        *notes,
+    ]
     result = ""
     if isinstance(measured, ThresholdResult):
-        result = measured.result
+        result, label = measured.result, f"threshold on the {which}" if which else "threshold"
         notes += [f"{label}: {format_bounds(measured.min, measured.max, unit)}", measured.unanswered]
     return Row(printable(name), printable(value), printable(join_nonempty("; ", *notes)), result)
 
@@ -137,7 +146,7 @@ def _availability(run: StoredRun, threshold: ThresholdResult | None) -> Iterator
     if threshold and (_slice(threshold) or threshold.phase != measured.phase):
         first, row = (
             row_of(run, "availability", measured),
-            row_of(run, "availability", threshold, notes, "its threshold"),
+            row_of(run, "availability", threshold, notes, "second"),
         )
         whole = " overall" * (threshold.phase == "all" and not _slice(threshold))
         yield row._replace(value=f"{first.value}, within {info.timeout:g} s; {row.value}{whole}")

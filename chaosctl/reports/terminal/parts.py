@@ -6,7 +6,6 @@ Everything is Rich `Text`, never markup, so brackets in a node's output are not 
 symbol or word that says the same.
 """
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from textwrap import wrap
 
@@ -22,7 +21,7 @@ from chaosctl.reports.summary.summary import Summary
 from chaosctl.reports.timeline.facts import LEFT_OUT
 from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
-from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import shorten
 
@@ -34,8 +33,6 @@ INDENT = 2
 COLUMN_GAP = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_QUOTE_WIDTH = 30
-
-SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms)\b|%)")
 
 
 # Parts of the opening.
@@ -162,8 +159,7 @@ def unwrapped_line(text: str, style: str = "") -> Text:
 
 def wrap_text(text: str, width: int) -> str:
     """Wrap text without separating a number from its unit, as in "103 ms"."""
-    with_glued_units = SPACE_BEFORE_UNIT.sub("\N{NO-BREAK SPACE}", text)
-    lines = wrap(with_glued_units, max(10, width), break_on_hyphens=False)
+    lines = wrap(glue_units(text), max(10, width), break_on_hyphens=False)
     return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
 
 

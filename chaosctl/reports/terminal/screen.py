@@ -26,8 +26,10 @@ SCREEN_ROWS = 23
 """For any other run. A terminal has 24 rows, and the next prompt takes one."""
 
 MIN_TIMELINE_ROWS = 3
-MIN_DIAGRAM_ROWS = 8
 MAX_PROBLEMS = 3
+
+MIN_DIAGRAM_ROWS = 13
+"""A shorter diagram of a failure has more gaps than arrows, so the screen grows instead."""
 
 
 def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
@@ -74,5 +76,6 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     if (episodes := summary.episodes) and len(episodes.shown) > MIN_TIMELINE_ROWS:
         return Group("", parts.steps_table(episodes.table(summary.run.recording, limit)), "")
 
-    facts = [fact for fact in summary.facts if not fact.is_detail] or summary.facts
-    return Group(parts.facts_table(fact_rows(summary.run, facts, limit), width), "")
+    since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
+    facts = [fact for fact in summary.facts if not fact.is_detail or (fact.kind == "leads" and fact.time_ns > since_ns)]
+    return Group(parts.facts_table(fact_rows(summary.run, facts or summary.facts, limit), width), "")

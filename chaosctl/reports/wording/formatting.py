@@ -8,6 +8,7 @@ A share is a fraction from 0 to 1. A measured share is always rounded down, so t
 """
 
 import math
+import re
 from collections.abc import Collection
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
@@ -237,6 +238,11 @@ def time_ticks(end_ns: int, max_steps: int) -> list[tuple[int, str]]:
 def as_expected_note(verdict: str) -> str:
     """Return the note for an expected verdict. It mentions that an expected failure exits with 0."""
     return "as expected, exit code 0" if verdict == "fail" else "as expected"
+
+
+def glue_units(text: str) -> str:
+    """Return a text in which no line can break between a number and its unit, as in "103 ms"."""
+    return re.sub(r"(?<=\d) (?=(s|ms)\b|%)", "\N{NO-BREAK SPACE}", text)
 
 
 def first_paragraph(text: str) -> str:

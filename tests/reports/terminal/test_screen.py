@@ -69,7 +69,7 @@ def test_long_request_keeps_the_message_that_the_fault_hit(store):
         add_payment(run, at_ms)
     text = first_screen(store(run, FAILED_VERDICT))
     assert "(connection reset)" in text
-    assert len(text.splitlines()) < 24
+    assert len(text.splitlines()) < 30
 
 
 def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
