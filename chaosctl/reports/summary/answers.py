@@ -101,7 +101,7 @@ def downtime_row(run: StoredRun) -> Row:
         phrases = list(downtime_phrases(run.recording, row_of(run, "downtime", measured).value))
         row = row_of(run, "downtime", measured, list(downtime_notes(run.recording)), "first" if phrases[1:] else "")
         return row._replace(value=printable(", ".join(phrases)))
-    if takeover := overall_value(run, "takeover-time"):
+    if not info.is_scripted and (takeover := overall_value(run, "takeover-time")):
         row = row_of(run, "takeover-time", takeover)
         return row._replace(name="downtime", value=f"{row.value} until the takeover by a new leader")
     why = "a script asks too rarely" if info.is_scripted else "there was no load"
@@ -112,9 +112,13 @@ def fault_row(run: StoredRun) -> Row:
     """Return the fault behind a failure. It says so if the run has none to blame."""
     recording, phases = run.recording, Phases.of(run.recording)
     blamed = blamed_faults(run) if failed_checks(run) or len(phases.faults) > 1 else phases.faults
-    actions = [action_behind(fault, recording) for fault in blamed]  # A crash may only bring out their damage.
+    if len(blamed) == 1:  # It may only have brought out the damage of an earlier action, or of a fault that goes on.
+        [last] = blamed
+        action = action_behind(last, recording)
+        earlier = [each for each in phases.faults if each.row is action or each.start_ns <= last.start_ns < each.end_ns]
+        blamed = [*[each for each in earlier if each is not last][-1:], last]
     clauses = []
-    for fault in (each for each in phases.faults if each in blamed or each.row in actions):
+    for fault in blamed:
         name = "" if fault.row.name == fault.row.kind else fault.row.name
         clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
         time = "" if recording.info.is_counterexample else time_phrase(fault, phases.end_ns)

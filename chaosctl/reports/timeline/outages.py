@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from heapq import nlargest
 from operator import attrgetter
 
-from chaosctl.analysis.history.phases import MINORITY
+from chaosctl.analysis.history.phases import MINORITY, FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
@@ -26,9 +26,10 @@ def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
     counted = notable_outages(outages.select(Slice()))
     longest = max(counted, key=attrgetter("seconds"), default=None)
     of_few = [(gap, homes) for gap, homes in listed_outages(recording) if homes and gap not in outages.of_system]
-    has_minority = any(gap not in counted for gap in notable_outages(outages.select(Slice(side=MINORITY))))
+    cut_off = [gap for gap in notable_outages(outages.select(Slice(side=MINORITY))) if gap not in counted]
+    has_minority = bool(cut_off and of_few) and any(side.is_majority for side in phases.sides)
 
-    fault = last_fault_before(longest.at_least[1], recording) if longest and len(phases.faults) > 1 else None
+    fault = _fault_behind(longest, recording) if longest and len(phases.faults) > 1 else None
     kind = f'for "{longest.f}" operations' if longest and longest.f else ""
     yield join_nonempty(
         " ", length, kind or "for the majority" * has_minority, f"after {fault.row.name}" if fault else ""
@@ -41,6 +42,12 @@ def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
         length_s = (period.end_ns - period.start_ns) / NS_PER_S
         if length_s * len(period.unserved) / period.due_count > longest_s:  # It has cost more than that outage.
             yield f"but only {share_text(recording, period)} served for {length_s:.1f} s"
+
+
+def _fault_behind(outage: Gap, recording: Recording) -> FaultPeriod | None:
+    """Return the last fault before the first missed operation. A later one, such as a promotion, may be the cure."""
+    first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
+    return last_fault_before(max(outage.start_ns, first_ns), recording)
 
 
 def downtime_notes(recording: Recording) -> Iterator[str]:
