@@ -83,7 +83,8 @@ def test_an_interrupted_search_claims_only_the_seeds_that_it_ran(command, finish
 
         return Mock(run=run)
 
-    monkeypatch.setattr(f"chaosctl.cli.{command.split()[0]}.simulation_pool", pool)
+    for module in ("cli.compare", "search.seed_job"):
+        monkeypatch.setattr(f"chaosctl.{module}.simulation_pool", pool)
     write({"good.toml": PASSING_EXPERIMENT})
     result = chaosctl(f"{command} good.toml --seeds 77 --html")
     assert result.exit_code == 130

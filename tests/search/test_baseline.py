@@ -263,8 +263,7 @@ def test_most_patterns_have_a_baseline():
     assert len(WITH_BASELINE) >= 20
 
 
-@pytest.mark.parametrize("command", ["run --simulate", "sweep --seeds 1 --workers 1"])
-def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypatch):
+def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
     latencies = [name for name in content["metrics"] if name.startswith("latency-p50/")]
@@ -277,7 +276,7 @@ def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypa
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     monkeypatch.setenv("GITHUB_WORKSPACE", str(tmp_path))
 
-    result = chaosctl(*command.split(), "--baseline")
+    result = chaosctl("run", "--simulate", "--baseline")
 
     assert result.exit_code == 1
     first, sentence, _, _, *metrics = result.stdout.splitlines()
@@ -291,8 +290,7 @@ def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypa
     assert "PASS" not in summary
     assert "::error file=ask.toml,line=1,title=Worse than the baseline::Availability fell" in result.stderr
 
-    if command.startswith("run"):
-        assert_stored_run_reports_the_regression(tmp_path, result.stdout, sentence.strip())
+    assert_stored_run_reports_the_regression(tmp_path, result.stdout, sentence.strip())
 
 
 def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
