@@ -59,8 +59,6 @@ class ScenarioCheck:
             return False
         if trial.is_retried:  # A repeat may succeed in another way, such as with 200 for 201.
             return not (trial.answers[-1].is_error or (trial.answers[-1].is_refusal and self._has_failed(trial)))
-        if any(answer.is_error for answer in trial.answers):
-            return False
         answered = list(zip(steps, trial.answers, strict=True))
         if trial.race == "twice":  # The scenario knows nothing of the second request.
             answered = answered[:1]

@@ -53,7 +53,7 @@ class Done:
     """Nothing looks wrong."""
 
     is_undone: bool
-    """Whether a transaction has given up and taken its work back, and no retry has done that work."""
+    """Whether a transaction has given up and taken its work back, and the scenario may count on that work."""
 
 
 @overload
@@ -83,12 +83,12 @@ def _is_undone(analysis: TrialAnalysis) -> bool:
     closest = analysis.closest
     if closest is None or closest.abort is None:
         return False
-    has_other_attempt_succeeded = closest.ending is Ending.ONE_UNDONE and not analysis.trial.race
-    return not has_other_attempt_succeeded
+    may_be_either_request = bool(analysis.trial.race) and not any(analysis.has_failed)
+    return closest.ending is not Ending.ONE_UNDONE or may_be_either_request
 
 
 def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
-    if [symptom.kind for symptom in symptoms] == ["other trait"]:
+    if {symptom.kind for symptom in symptoms} == {"other trait"}:
         return "traits"
     if any(symptom.differences for symptom in symptoms):
         return "rows"

@@ -3,6 +3,7 @@
 bug     takes the money before it notes the payment, so a retry pays twice
 plain   notes no payment, so each request pays
 slow    pays in the background
+locked  like bug, and a request that meets another one raises an error after it has paid
 """
 
 import os
@@ -30,6 +31,11 @@ class Handler(BaseHTTPRequestHandler):
         store.incrby(f"calls:{user}", 1)
         if HABIT == "slow":
             threading.Timer(1, pay, [user]).start()
+        elif HABIT == "locked":
+            is_alone = store.set(f"lock:{user}", "yes", nx=True)
+            pay(user)
+            assert is_alone
+            store.delete(f"lock:{user}")
         else:
             pay(user)
         self.answer(b"")

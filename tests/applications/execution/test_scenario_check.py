@@ -65,6 +65,16 @@ def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit,
 
 
 @pytest.mark.processes
+@pytest.mark.thorough
+def test_an_assertion_counts_although_the_second_click_gets_a_server_error():
+    require("redis")
+    text = (WALLET % ("locked", "SET seen:*")).replace('kind = "reset"', 'kind = "race"\nagainst = "itself"')
+    Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
+    result = api.run("wallet.toml")
+    assert (result.verdict, "The scenario fails" in result.why) == ("fail", True), result
+
+
+@pytest.mark.processes
 @pytest.mark.conformance
 def test_an_assertion_counts_although_the_wait_for_lost_work_outlasts_its_client():
     require("redis")

@@ -12,7 +12,8 @@ from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next_step
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import Trial
-from tests.applications.oracle.recordings import CANCEL, OK, PAY, app, new
+from tests.applications.oracle.recordings import CANCEL, CONFLICT, OK, PAY, app, new
+from tests.applications.oracle.test_undone import BOOKED, FAILED, saga
 
 ORDER, PAYMENT = new("orders", total=5), new("payments", amount=5)
 SHOP = app([ORDER, PAYMENT])
@@ -47,6 +48,12 @@ def test_a_race_whose_second_request_was_never_sent_is_done():
     run = shop.race([ORDER, PAYMENT], OK, race="together", not_injected_reason="no such message")
     reference, [judgement] = judge_trials(run.recording(), (), run.matters)
     assert next_step(judgement.trial, reference) == Done(is_undone=False)
+
+
+@pytest.mark.parametrize(("second", "is_undone"), [(CONFLICT, False), (OK, True)])
+def test_the_winner_of_a_race_is_not_undone_if_the_loser_was_told(second, is_undone):
+    _, afterwards = steps_for(saga([BOOKED]).twice([BOOKED, BOOKED]).race([BOOKED, FAILED], OK, second))
+    assert afterwards.is_undone == is_undone
 
 
 def test_the_runner_knows_nothing_else_of_the_oracle():
