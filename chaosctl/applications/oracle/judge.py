@@ -89,12 +89,12 @@ def _symptoms_of(
 ) -> Iterator[Symptom]:
     """Yield the symptoms of one topic. After a difference to review, it is judged again without that data."""
     for anomaly in find_anomalies(groups, analysis):
-        review = None if all_data_matters else find_review(anomaly, analysis)
+        review = None if all_data_matters and not anomaly.type.is_weak else find_review(anomaly, analysis)
         diagnosis = diagnose(review.anomaly, analysis, review.choices) if review else diagnose(anomaly, analysis)
         if not _follows_from_being_stuck(diagnosis, analysis.trial):
             yield symptom_of(diagnosis, analysis)
         if review:
-            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=False)
+            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=all_data_matters)
             return
 
 

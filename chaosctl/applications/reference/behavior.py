@@ -146,9 +146,10 @@ class ReferenceBehavior:
             return self.is_ignored(column) or self._has_ignored_path(column)
         return any(covers(pattern, name) for pattern in self._ignore)
 
-    def matters(self, name: str) -> bool:
-        """Return whether `expect.matters` covers a table, column or path, or spells out a part of it."""
-        return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in self._matters)
+    def matters(self, name: str, *, by_name: bool) -> bool:
+        """Return whether `expect.matters` covers a name or spells out a part of it. `by_name` leaves out a bare "*"."""
+        patterns = [pattern for pattern in self._matters if not (by_name and pattern == "*")]
+        return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in patterns)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
         """Return the changes without ignored tables and cells, and without the updates that are then empty."""

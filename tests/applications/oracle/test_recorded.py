@@ -34,7 +34,7 @@ CAUSES = {
         "order_lineprice, order_order, order_orderdiscount, order_orderlinediscount, voucher_voucher, "
         "voucher_voucherapplication": 4,
         "POST /api/checkout/, race: offer_conditionaloffer, voucher_voucher": 2,
-        # A question: a voucher that is already in the basket counts as added once more.
+        # To review: a voucher that is already in the basket counts as added once more.
         "POST /api/basket/add-voucher/, repeats a part: voucher_voucher": 4,
     },
     # Celery on RabbitMQ acknowledges before the work. Only the crash between the two loses it.

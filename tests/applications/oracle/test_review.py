@@ -329,6 +329,46 @@ def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
     assert (verdict(twin, accept=accept), verdict(bug, accept=accept)) == ("pass", "unknown")
 
 
+def packed(*steps):
+    return [changed("users", balance=(100, 70), steps=([], list(steps)))]
+
+
+def transfer(*kinds):
+    return [changed("users", kind=kind, balance=(50, left)) for kind, left in zip(kinds, (45, 55), strict=True)]
+
+
+PAID_AGAIN = [audit(), user(paid=60)]
+OF_ANOTHER = changed("users", owner=EARLIER_ID, calls=(1, 0))
+WEAK_DIFFERENCES = {
+    "repeats a part": (app([audit(), user()]).twice(PAID_AGAIN).fault(PAID_AGAIN, ERROR, OK), "users.balance"),
+    "varies more": (app(lambda run: [ROOM, *[audit()] * (1 + run % 2)]).fault([ROOM, *[audit()] * 9]), "audit"),
+    "another order": (app(packed("pick", "pack")).fault(packed("pack", "pick")), "users.steps"),
+    "another row": (app(transfer("giro", "savings")).fault(transfer("savings", "giro")), "users.kind"),
+    "touches others": (app([audit()], polled=["users"]).fault([audit(), OF_ANOTHER]), "users.calls"),
+}
+
+
+@pytest.mark.parametrize("declared", [[], ["*"]])
+@pytest.mark.parametrize(("run", "name"), WEAK_DIFFERENCES.values(), ids=WEAK_DIFFERENCES)
+def test_a_weak_difference_is_settled_by_its_name_and_not_by_a_star(run, name, declared):
+    run = run.declaring(*declared)
+    (item,) = explore(run, again=run).findings
+    assert (item.verdict, answers(item)) == ("unknown", [{"matters": [*declared, name]}, {"ignore": [name]}])
+    assert verdicts_after(run, item) == ["fail", "pass"]
+    assert verdict(run, matters=[name.partition(".")[0]]) == "fail"
+    assert verdict(run, accept=dict.fromkeys(item.keys, "Intended.")) == "pass"
+
+
+def test_an_order_in_one_column_is_not_blamed_on_another_that_matters():
+    run, _name = WEAK_DIFFERENCES["another order"]
+    assert verdict(run, matters=["users.balance"]) == "unknown"
+
+
+def test_a_refund_in_data_that_matters_does_not_fail():
+    run = saga([booked(), CHARGE]).fault([booked("failed"), CHARGE, REFUND], ERROR)
+    assert (verdict(run, matters=["bank"]), verdict(run, ignore=["bank"])) == ("unknown", "pass")
+
+
 def test_the_key_of_a_failed_request_names_what_it_has_left_and_what_is_missing():
     (finding,) = explore(app([audit(), ROOM]).fault([audit()], ERROR)).findings
     assert finding.keys == ["POST /pay, half done: audit, hotels.free"]

@@ -24,12 +24,12 @@ SymptomKind = Literal[
     "deadlock",
     "refused",
     "hangs",
-    # Questions.
     "touches others",
-    "undone",
     "repeats a part",
     "varies more",
     "other trait",
+    # Questions.
+    "undone",
     "claims work",
     "denies work",
     "succeeds twice",
@@ -43,7 +43,7 @@ SymptomKind = Literal[
 class AnomalyType:
     """One way to violate an invariant, with the sentences for the report.
 
-    A sentence may name the `facts` of its anomaly, and these, which `wording/symptoms.py` fills in:
+    The title may name the `facts` of its anomaly, and these, which `wording/symptoms.py` fills in:
 
         {request}       POST /pay
         {sent}          POST /pay, sent again after an error
@@ -58,6 +58,8 @@ class AnomalyType:
     title: str
     question: str = ""
     """What the user is asked, if the recording cannot tell whether this is a bug."""
+    is_weak: bool = False
+    """Whether chance or a timer often explains such a difference, so that `matters = ["*"]` leaves it to review."""
 
 
 class Anomaly(NamedTuple):
@@ -75,6 +77,8 @@ class Anomaly(NamedTuple):
     """The endings that the trial may as well have missed, so that a report must show those differences too."""
     column: str = ""
     """The one path of the `rows` that is wrong, if a comparison of them would not show it."""
+    name: str = ""
+    """The one table or column that differs, if the other cells of the `rows` are not in question."""
     cell: tuple[Change, str] | None = None
     """The row and the path of a value that the title quotes."""
     details: Sequence[str] = ()
@@ -83,7 +87,7 @@ class Anomaly(NamedTuple):
 
     def names(self, comparison: Comparison) -> list[str]:
         """Return the tables and columns that differ, as `[expect]` names them."""
-        if self.column:
-            return [name_of(self.rows.surplus[0], self.column)]
+        if self.name or self.column:
+            return [self.name or name_of(self.rows.surplus[0], self.column)]
         mismatches = self.rows, *(diff.wrong for diff in self.other_endings)
         return sorted({name for rows in mismatches for name in differing_names(rows, comparison)})

@@ -156,11 +156,7 @@ def no_doubtful_abort(analysis: TrialAnalysis) -> Anomaly | None:
     return Anomaly(DOUBTFUL_ABORT, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
 
 
-REPEATS_PART = AnomalyType(
-    "repeats a part",
-    "{sent}: the repeat added no row, but {difference}",
-    "May a request that is recognised as a repeat change all of this again?",
-)
+REPEATS_PART = AnomalyType("repeats a part", "{sent}: the repeat added no row, but {difference}", is_weak=True)
 
 
 def repeat_is_whole(analysis: TrialAnalysis) -> Anomaly | None:
@@ -224,9 +220,7 @@ def refusal_implies_no_work(analysis: TrialAnalysis) -> Anomaly | None:
 
 
 COUNT_OUT_OF_RANGE = AnomalyType(
-    "varies more",
-    "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.",
-    "May that number vary so much?",
+    "varies more", "{sent}: {subjects} gained {count}. Without a fault, it gains {fewest} to {most}.", is_weak=True
 )
 
 
@@ -236,7 +230,7 @@ def row_counts_within_range(analysis: TrialAnalysis) -> Anomaly | None:
         return None
     actual = by_kind(analysis.actual)
     for kind, counts in sorted(analysis.comparison.varying_counts.items()):
-        store, _table, verb = kind
+        store, table, verb = kind
         if store == "redis" or verb != "new":
             continue
         count, fewest, most = len(actual[kind]), min(counts), max(counts)
@@ -248,24 +242,20 @@ def row_counts_within_range(analysis: TrialAnalysis) -> Anomaly | None:
             continue
         nearest_rows = analysis.comparison.rows_by_run(kind)[counts.index(nearest_count)]
         facts = {"count": count, "fewest": fewest, "most": most}
-        return Anomaly(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows))
+        return Anomaly(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows), name=table)
     return None
 
 
-OTHER_TRAIT = AnomalyType(
-    "other trait", "{sent}: among the rows with {trait}, {difference}", "Is that difference in {subjects} harmless?"
-)
+OTHER_TRAIT = AnomalyType("other trait", "{sent}: among the rows with {trait}, {difference}", is_weak=True)
 
 
 def traits_match(analysis: TrialAnalysis) -> Anomaly | None:
     """The changes hit the expected rows, and keep the order in arrays and the times in texts (`traits.py`)."""
     if analysis.closest is None:
         return None
-    mismatches = [*lost_traits(analysis), *unexpected_traits(analysis)]
-    if not mismatches:
-        return None
-    first = mismatches[0]
-    return Anomaly(OTHER_TRAIT, facts={"trait": first.description}, rows=first.rows, expected=first.rows.missing)
+    for description, rows, name in (*lost_traits(analysis), *unexpected_traits(analysis)):
+        return Anomaly(OTHER_TRAIT, facts={"trait": description}, rows=rows, expected=rows.missing, name=name)
+    return None
 
 
 # Races.
@@ -419,9 +409,7 @@ def answers_serializable(analysis: TrialAnalysis) -> Anomaly | None:
 # Other requests.
 
 OTHERS_HARMED = AnomalyType("harms others", "{sent}: the data of earlier requests changed. There, {difference}")
-OTHERS_CHANGED = AnomalyType(
-    "touches others", OTHERS_HARMED.title, "Is a timer or a restart meant to change {subjects} like that?"
-)
+OTHERS_CHANGED = AnomalyType("touches others", OTHERS_HARMED.title, is_weak=True)
 
 
 def no_collateral_writes(analysis: TrialAnalysis) -> Anomaly | None:

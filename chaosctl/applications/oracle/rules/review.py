@@ -6,10 +6,12 @@ names. The trial is judged again as if `expect.ignore` had all else that differs
 
 Data that does not differ stays in view, because an undeclared status may show that a declared refund is right.
 One difference needs no declaration, because no design explains it: a crashed database has lost committed rows.
+A doubtful abort stays a question whatever is declared, because a correct refund is a row in a table that matters.
 """
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import partial
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
@@ -35,10 +37,10 @@ def find_review(anomaly: Anomaly, analysis: TrialAnalysis) -> Review | None:
     """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
     if anomaly.type in invariants.OF_OWN_WORK:
         return _review_of_own_work(analysis)
-    if anomaly.type in (invariants.SAME_VALUE, invariants.OTHERS_HARMED, invariants.LATER_WRONG):
-        names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis)
-        return Review(anomaly, [names]) if names else None
-    return None
+    if anomaly.type.question or anomaly.type is invariants.WORK_STUCK:  # Their rows only illustrate them.
+        return None
+    names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis, by_name=anomaly.type.is_weak)
+    return Review(anomaly, [names]) if names else None
 
 
 class _Explanation(NamedTuple):
@@ -97,14 +99,14 @@ def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
     return names
 
 
-def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
+def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *, by_name: bool = False) -> list[str]:
     """Return the names that could be ignored. A whole row is declared if one of its cells is."""
-    reference = analysis.reference
+    matters = partial(analysis.reference.matters, by_name=by_name)
     declared = _lost_in_crash(rows, analysis)
     for row in rows.changes:
         cells = [f"{row.table}.{path}".replace("[]", "") for path in row.cells]
-        declared.update(cell for cell in (row.table, *cells) if row.store == "effect" or reference.matters(cell))
-    open_names = [name for name in names if not (reference.matters(name) or reference.is_ignored(name))]
+        declared.update(cell for cell in (row.table, *cells) if row.store == "effect" or matters(cell))
+    open_names = [name for name in names if not (matters(name) or analysis.reference.is_ignored(name))]
     return [name for name in open_names if not any(is_inside(cell, [name]) for cell in declared)]
 
 

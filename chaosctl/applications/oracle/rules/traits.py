@@ -9,7 +9,7 @@ The cells of a change leave that out, so `reference/rows.py` keeps it in the cha
     the times in a text, an array or a number   a wrong date in a mail
 
 Reference runs may agree on a trait by chance: a hash seed fixes an order until the next restart, and two sequences may
-count side by side. So a trait that differs is a question to the user, and never a failure.
+count side by side. So a trait that differs fails only in data that the user has named.
 """
 
 from collections import Counter
@@ -20,6 +20,7 @@ from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of
+from chaosctl.applications.reference.names import name_of
 from chaosctl.applications.reference.rows import Trait
 
 
@@ -28,6 +29,7 @@ class TraitMismatch(NamedTuple):
 
     description: str
     rows: Mismatch
+    column: str
 
 
 def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
@@ -57,7 +59,7 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
                 continue
             if (signature, name, value) in lost:
                 mismatch = Mismatch(_with_same_trait(row, name, actual), _with_same_trait(row, name, expected))
-                yield TraitMismatch(f"the usual {name}", mismatch)
+                yield TraitMismatch(f"the usual {name}", mismatch, _column_of(row, name))
 
 
 def unexpected_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
@@ -68,7 +70,15 @@ def unexpected_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
             continue
         for name in row.traits:
             if name.startswith((Trait.ORDER, Trait.TIMES)) and _is_unexpected(row, name, analysis.reference):
-                yield TraitMismatch(f"another {name}", Mismatch([row], []))
+                yield TraitMismatch(f"another {name}", Mismatch([row], []), _column_of(row, name))
+
+
+def _column_of(row: Change, trait: str) -> str:
+    """Return the column of a trait as `[expect]` names it, or "" if the trait is about the whole row."""
+    for prefix in (Trait.OLD, Trait.ORDER, Trait.TIMES):
+        if trait.startswith(prefix):
+            return name_of(row, trait.removeprefix(prefix))
+    return ""
 
 
 def _is_unexpected(row: Change, name: str, reference: ReferenceBehavior) -> bool:

@@ -33,6 +33,7 @@ _BY_KIND: dict[SymptomKind, str] = {
     "harms others": "Limit each cleanup and recovery to the rows of its own request.",
     "stuck": "Reconnect after an error, give each wait a timeout, and release connections and locks on every path.",
     "in doubt": _DECISION,
+    "repeats a part": _IDEMPOTENCY_KEY,
     "deadlock": "Take locks in the same order everywhere, and retry the transaction after a deadlock.",
     "refused": "Retry the transaction after a conflict, or answer with 409.",
     "hangs": "Set a timeout on that call.",

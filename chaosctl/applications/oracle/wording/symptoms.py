@@ -93,7 +93,7 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         ]
     if diagnosis.choices and diagnosis.doubt:
         details.append(diagnosis.doubt)
-    question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question.format_map(facts)
+    question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
 
     # Only what is proven names its harm.
     if diagnosis.is_proven and diagnosis.harm:
