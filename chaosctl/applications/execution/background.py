@@ -113,9 +113,8 @@ class Background:
         return True
 
     def _learn_pause(self, least_ns: int) -> None:
-        self._harness.work_pause_ns = max(
-            self._harness.work_pause_ns, least_ns, round(PAUSE_FACTOR * self._work_pause_ns())
-        )
+        seen_ns = round(PAUSE_FACTOR * self._work_pause_ns())
+        self._harness.work_pause_ns = max(self._harness.work_pause_ns, least_ns, seen_ns)
         self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
 
     def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:

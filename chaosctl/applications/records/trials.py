@@ -318,7 +318,6 @@ class WarmUp(Record, kw_only=True):
     too_large: list[str] = []
     work_pause_s: float = 0.0
     """The silence after which work in the background is over."""
-    settle_s: float = 0.0
     gaps: list[str] = []
     notes: list[str] = []
 

@@ -46,9 +46,6 @@ class Mismatch(NamedTuple):
     def changes(self) -> list[Change]:
         return self.surplus + self.missing
 
-    def plus(self, other: "Mismatch") -> "Mismatch":
-        return Mismatch(self.surplus + other.surplus, self.missing + other.missing)
-
     def without(self, changes: Iterable[Change]) -> "Mismatch":
         removed = list(changes)
         return Mismatch(without_rows(self.surplus, removed), without_rows(self.missing, removed))

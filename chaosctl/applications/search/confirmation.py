@@ -14,7 +14,6 @@ from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.search.instance import Try
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.schedule import Schedule
-from chaosctl.applications.search.worker import TrialResult
 
 TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
@@ -35,9 +34,9 @@ class Confirmation:
         self._schedule = schedule
         self._record = record
 
-    def confirmed_trials(self) -> dict[str, TrialResult]:
+    def confirmed_trials(self) -> dict[str, PlannedTrial]:
         """Return the repetitions that went wrong again, by name."""
-        return {result.trial.name: result for result in self._pool.results(repeats=True) if result.done.suspect}
+        return {trial.name: trial for trial, done in self._pool.results(repeats=True) if done.suspect}
 
     def waiting_suspects(self) -> list[str]:
         """Return the name of the next suspect for each cause that is neither confirmed nor given up.

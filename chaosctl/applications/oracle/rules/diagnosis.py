@@ -107,7 +107,7 @@ def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis)
 
 
 def _may_be_late(anomaly: Anomaly) -> bool:
-    if anomaly.type.kind == "varies more":
+    if anomaly.type is invariants.COUNT_OUT_OF_RANGE:
         return bool(anomaly.rows.missing)
     return anomaly.type.kind in ("lost", "not undone", "unfinished")
 

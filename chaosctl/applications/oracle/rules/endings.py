@@ -59,7 +59,7 @@ class EndingDiff(NamedTuple):
 
     @property
     def mismatch(self) -> Mismatch:
-        return self.wrong.plus(self.doubtful)
+        return Mismatch(self.wrong.surplus + self.doubtful.surplus, self.wrong.missing + self.doubtful.missing)
 
     @property
     def is_match(self) -> bool:

@@ -63,10 +63,9 @@ class Cause(msgspec.Struct, frozen=True):
     def accepted_as(self, accept: Iterable[str]) -> str | None:
         """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
         for key in accept:
-            name, colon, subjects = key.rpartition(": ")
-            has_same_name = colon and name == self.name
+            name, _colon, subjects = key.rpartition(": ")
             names_all_subjects = self.subjects <= set(subjects.split(", "))
-            if key == str(self) or (has_same_name and names_all_subjects):
+            if key == str(self) or (name == self.name and names_all_subjects):
                 return key
         return None
 

@@ -222,7 +222,7 @@ def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialA
 def _details(anomaly: Anomaly, analysis: TrialAnalysis) -> list[str]:
     if anomaly.type is invariants.SCENARIO_FAILS:
         return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
-    if anomaly.ending is Ending.TWICE and not anomaly.type.question:
+    if anomaly.ending is Ending.TWICE:
         # One row less than after two requests looks like a correct retry, unless we also show what was doubled.
         sent_once = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
         return _first_differences(sent_once, analysis)
