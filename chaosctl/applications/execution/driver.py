@@ -22,17 +22,9 @@ from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
-from chaosctl.applications.experiment.trials import (
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.next_step import Done, next_step
-from chaosctl.applications.records.trials import (
-    ResetTried,
-    Trial,
-    TrialEnded,
-    WarmedUp,
-    WarmUp,
-)
+from chaosctl.applications.records.trials import ResetTried, Trial, TrialEnded, WarmedUp, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.recovery import Recovery

@@ -18,13 +18,8 @@ from msgspec.structs import replace
 
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.experiment.faults import HeldMessage
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-)
-from chaosctl.applications.records.trials import (
-    Absence,
-    Trial,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial
+from chaosctl.applications.records.trials import Absence, Trial
 from chaosctl.experiment.fault_table import When
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Reset

@@ -18,9 +18,7 @@ from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, SentStep, Step
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
-from chaosctl.applications.experiment.trials import (
-    Race,
-)
+from chaosctl.applications.experiment.trials import Race
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.redaction import Redactor

@@ -20,13 +20,7 @@ from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.execution.playback import Step
 from chaosctl.applications.execution.timers import TimerWatch, may_sweep, short_wait_ns
 from chaosctl.applications.plan.holds import is_commit
-from chaosctl.applications.records.trials import (
-    CLIENTS,
-    HoldResult,
-    KnownLock,
-    Trial,
-    UsualMessage,
-)
+from chaosctl.applications.records.trials import CLIENTS, HoldResult, KnownLock, Trial, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.relay import Reply
 from chaosctl.services.traffic.labels import BRANCH_ENDS, AnswerKind

@@ -15,14 +15,8 @@ from chaosctl.applications.execution.attempts import Attempts
 from chaosctl.applications.execution.failover import Failover
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.holds import Hold
-from chaosctl.applications.experiment.trials import (
-    DelayTrial,
-)
-from chaosctl.applications.records.trials import (
-    MAX_TRIAL_MESSAGES,
-    Injection,
-    Trial,
-)
+from chaosctl.applications.experiment.trials import DelayTrial
+from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Injection, Trial
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule

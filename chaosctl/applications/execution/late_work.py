@@ -24,16 +24,9 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.applications.execution.attempts import Attempts
 from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial
 from chaosctl.applications.oracle.next_step import Wait, next_step
-from chaosctl.applications.records.trials import (
-    Observation,
-    Outage,
-    Trial,
-    Waiting,
-)
+from chaosctl.applications.records.trials import Observation, Outage, Trial, Waiting
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S, to_ns

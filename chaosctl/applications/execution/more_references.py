@@ -28,28 +28,13 @@ from pydantic import ConfigDict
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.harness import (
-    REFERENCE_RUN_COUNT,
-    Harness,
-    ObservedRun,
-)
+from chaosctl.applications.execution.harness import REFERENCE_RUN_COUNT, Harness, ObservedRun
 from chaosctl.applications.execution.playback import Diverged, Step
 from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.experiment.trials import (
-    CrashTrial,
-    Race,
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import CrashTrial, Race, TrialTable
 from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
-from chaosctl.applications.records.trials import (
-    Injection,
-    ProcessName,
-    ReferenceRun,
-    RestartObserved,
-    Trial,
-    WarmedUp,
-)
+from chaosctl.applications.records.trials import Injection, ProcessName, ReferenceRun, RestartObserved, Trial, WarmedUp
 from chaosctl.applications.reference.comparison import by_kind, tables_of
 from chaosctl.applications.reference.process_names import proven_names
 from chaosctl.experiment.values import Range

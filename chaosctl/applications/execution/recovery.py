@@ -8,11 +8,7 @@ from msgspec.structs import replace
 from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.probes import Probes, needs_probes
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.records.trials import (
-    InDoubt,
-    RecoveryResult,
-    Trial,
-)
+from chaosctl.applications.records.trials import InDoubt, RecoveryResult, Trial
 from chaosctl.runner.recovery import Recovery
 
 STUCK = "stuck"

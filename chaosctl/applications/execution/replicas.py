@@ -10,12 +10,7 @@ from dataclasses import dataclass
 
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.experiment.trials import (
-    CrashTrial,
-    HalfOpenTrial,
-    LinkResetTrial,
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import CrashTrial, HalfOpenTrial, LinkResetTrial, TrialTable
 from chaosctl.applications.records.trials import ReferenceRun, Trial, WarmedUp
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.faults.fault import Fault

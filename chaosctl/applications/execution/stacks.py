@@ -6,11 +6,7 @@ from itertools import pairwise
 
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.records.stack_traces import stack_traces
-from chaosctl.applications.records.trials import (
-    Stacks,
-    StackTrace,
-    Trial,
-)
+from chaosctl.applications.records.trials import Stacks, StackTrace, Trial
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.logs import LogMark
 

@@ -29,18 +29,9 @@ from chaosctl.applications.execution.recovery import STUCK, RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
 from chaosctl.applications.execution.stacks import StackWatcher
-from chaosctl.applications.experiment.trials import (
-    CrashTrial,
-    FailoverTrial,
-)
+from chaosctl.applications.experiment.trials import CrashTrial, FailoverTrial
 from chaosctl.applications.oracle.next_step import SampleAgain, next_step
-from chaosctl.applications.records.trials import (
-    Absence,
-    Injection,
-    RecoveryResult,
-    ScenarioResult,
-    Trial,
-)
+from chaosctl.applications.records.trials import Absence, Injection, RecoveryResult, ScenarioResult, Trial
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.experiment.default_plan import OUTAGE_S

@@ -16,14 +16,7 @@ from chaosctl.applications.oracle.rules.invariants import Invariant, find_anomal
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.rules.review import find_review
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
-from chaosctl.applications.records.trials import (
-    ReferenceRunEnded,
-    RestartObserved,
-    Trial,
-    TrialEnded,
-    WarmedUp,
-    WarmUp,
-)
+from chaosctl.applications.records.trials import ReferenceRunEnded, RestartObserved, Trial, TrialEnded, WarmedUp, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 TrialEnding = Literal["done", "undone", "neither", "unclear", ""]

@@ -7,13 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.applications.experiment.trials import (
-    ANOTHER_USER,
-    ITSELF,
-    HoldEnd,
-    RaceEnd,
-    race_against,
-)
+from chaosctl.applications.experiment.trials import ANOTHER_USER, ITSELF, HoldEnd, RaceEnd, race_against
 from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMessage, WarmUp, route_of
 
 

@@ -27,12 +27,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from chaosctl.applications.experiment.trials import (
-    DelayTrial,
-    Failure,
-    HoldTrial,
-    RaceTrial,
-)
+from chaosctl.applications.experiment.trials import DelayTrial, Failure, HoldTrial, RaceTrial
 from chaosctl.applications.plan.holds import long_holds
 from chaosctl.applications.plan.requests import RequestPlanner, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial

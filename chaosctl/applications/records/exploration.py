@@ -14,9 +14,7 @@ import msgspec
 from chaosctl.analysis.history.files.folder import SEARCH_FILE, invalid_file_error, read_json, safe_join, validate_json
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow
-from chaosctl.applications.experiment.trials import (
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackTrace

@@ -16,14 +16,7 @@ import msgspec
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-    Failure,
-    Race,
-    ResetTrial,
-    TrialTable,
-    Until,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial, Failure, Race, ResetTrial, TrialTable, Until
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.services.traffic.labels import asked_label
 

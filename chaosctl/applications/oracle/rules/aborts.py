@@ -11,14 +11,7 @@ from typing import NamedTuple
 from chaosctl.applications.oracle.rules.leftovers import Grade, Leftovers
 from chaosctl.applications.oracle.rules.statuses import Statuses, moves_amount
 from chaosctl.applications.records.trials import Change, ReferenceRun
-from chaosctl.applications.reference.comparison import (
-    Comparison,
-    Mismatch,
-    kind_of,
-    kinds_of,
-    new_value,
-    without_rows,
-)
+from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of, kinds_of, new_value, without_rows
 
 MAX_ROWS = 150
 """A larger difference is not searched for an abort, because that takes quadratic time."""

@@ -23,11 +23,7 @@ from typing import NamedTuple, get_args
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-    HalfOpenTrial,
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial, HalfOpenTrial, TrialTable
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import Harm

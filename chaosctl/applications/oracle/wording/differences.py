@@ -24,17 +24,9 @@ from chaosctl.applications.oracle.rules.deviations import (
     readable_paths,
 )
 from chaosctl.applications.records.trials import TIME, Change, Moment
-from chaosctl.applications.reference.comparison import (
-    Comparison,
-)
+from chaosctl.applications.reference.comparison import Comparison
 from chaosctl.applications.reference.projections import Step, step_s
-from chaosctl.applications.reference.rows import (
-    CALL_LABEL,
-    DIGEST_MARK,
-    ROW_REFERENCE,
-    TOLERANCE_S,
-    WORD,
-)
+from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ROW_REFERENCE, TOLERANCE_S, WORD
 from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70

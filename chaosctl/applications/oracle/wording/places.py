@@ -16,12 +16,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import CLIENT, Hop
-from chaosctl.applications.experiment.trials import (
-    DelayTrial,
-    FailoverTrial,
-    HoldTrial,
-    RaceTrial,
-)
+from chaosctl.applications.experiment.trials import DelayTrial, FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.records.exploration import Finding, LoggedTrace, Statement
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import (

@@ -21,12 +21,7 @@ from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import Harm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
-from chaosctl.applications.oracle.wording.differences import (
-    Difference,
-    cell_text,
-    differences_of,
-    names_text,
-)
+from chaosctl.applications.oracle.wording.differences import Difference, cell_text, differences_of, names_text
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial

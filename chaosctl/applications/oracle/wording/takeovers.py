@@ -6,10 +6,7 @@ These are only remarks. A slow takeover is no bug, and neither is a missing one,
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-    Failure,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial, Failure
 from chaosctl.applications.records.trials import Absence, Trial, WarmUp
 
 _STATES: dict[Failure, str] = {"pause": "paused", "isolation": "isolated", "crash": "down"}
