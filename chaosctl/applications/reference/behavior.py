@@ -148,7 +148,7 @@ class ReferenceBehavior:
 
     def matters(self, name: str, *, by_name: bool) -> bool:
         """Return whether `expect.matters` covers a name or spells out a part of it. `by_name` leaves out a bare "*"."""
-        patterns = [pattern for pattern in self._matters if not (by_name and pattern == "*")]
+        patterns = set(self._matters) - {"*"} if by_name else self._matters
         return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in patterns)
 
     def without_ignored(self, changes: Iterable[Change]) -> list[Change]:

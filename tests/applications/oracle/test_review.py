@@ -194,6 +194,15 @@ def test_a_counted_attempt_is_not_blamed_on_the_work_that_it_has_not_done():
     assert verdicts_after(run, item) == ["fail", "pass"]
 
 
+def test_of_two_explanations_the_line_to_ignore_has_the_one_with_a_known_counter():
+    def rows(calls, visits, paid):
+        return [changed("users", calls=(0, calls), visits=(0, visits), balance=(100, 100 - paid))]
+
+    shop = app(rows(1, 1, 30)).twice(rows(2, 2, 60)).declaring()
+    run = shop.fault(rows(2, 1, 30)).fault(rows(2, 2, 30), ERROR, OK)
+    assert [each.ignore for each in explore(run).findings] == [["users.calls"], ["users.visits"]]
+
+
 def test_an_accepted_difference_hides_none_in_later_requests():
     (item,) = explore(COUNTED).findings
     run = WALLET.fault([user(calls=2)], ERROR, OK, later_run=later([user(calls=2)]))

@@ -248,7 +248,9 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
     asked: list[str] = []
 
     def open_choices(suspect: Suspect) -> list[list[str]]:
-        return [[name for name in names if not is_inside(name, asked)] for names in suspect.symptom.choices]
+        # What differs together with a known counter is a likelier explanation than a balance that differs only here.
+        choices = sorted(suspect.symptom.choices, key=lambda names: not any(is_inside(name, asked) for name in names))
+        return [[name for name in names if not is_inside(name, asked)] for names in choices]
 
     while left:
         first = min(left, key=lambda each: (len(each.symptom.choices), len(open_choices(each)[0]), each.is_cut_short))
