@@ -16,14 +16,7 @@ from chaosctl.applications.oracle.rules.invariants import Invariant, find_anomal
 from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.rules.review import find_review
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
-from chaosctl.applications.records.trials import (
-    ReferenceRunEnded,
-    RestartObserved,
-    Trial,
-    TrialEnded,
-    WarmedUp,
-    WarmUp,
-)
+from chaosctl.applications.records.trials import ReferenceRunEnded, RestartObserved, Trial, TrialEnded, WarmedUp, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 TrialEnding = Literal["done", "undone", "neither", "unclear", ""]
@@ -89,12 +82,12 @@ def _symptoms_of(
 ) -> Iterator[Symptom]:
     """Yield the symptoms of one topic. After a difference to review, it is judged again without that data."""
     for anomaly in find_anomalies(groups, analysis):
-        review = None if all_data_matters else find_review(anomaly, analysis)
+        review = None if all_data_matters and not anomaly.type.is_weak else find_review(anomaly, analysis)
         diagnosis = diagnose(review.anomaly, analysis, review.choices) if review else diagnose(anomaly, analysis)
         if not _follows_from_being_stuck(diagnosis, analysis.trial):
             yield symptom_of(diagnosis, analysis)
         if review:
-            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=False)
+            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=all_data_matters)
             return
 
 

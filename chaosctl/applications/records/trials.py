@@ -16,14 +16,7 @@ import msgspec
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-    Failure,
-    Race,
-    ResetTrial,
-    TrialTable,
-    Until,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial, Failure, Race, ResetTrial, TrialTable, Until
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.services.traffic.labels import asked_label
 
@@ -318,7 +311,6 @@ class WarmUp(Record, kw_only=True):
     too_large: list[str] = []
     work_pause_s: float = 0.0
     """The silence after which work in the background is over."""
-    settle_s: float = 0.0
     gaps: list[str] = []
     notes: list[str] = []
 

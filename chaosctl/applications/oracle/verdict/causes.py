@@ -23,11 +23,7 @@ from typing import NamedTuple, get_args
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.applications.experiment.trials import (
-    FailoverTrial,
-    HalfOpenTrial,
-    TrialTable,
-)
+from chaosctl.applications.experiment.trials import FailoverTrial, HalfOpenTrial, TrialTable
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import Harm
@@ -63,10 +59,9 @@ class Cause(msgspec.Struct, frozen=True):
     def accepted_as(self, accept: Iterable[str]) -> str | None:
         """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
         for key in accept:
-            name, colon, subjects = key.rpartition(": ")
-            has_same_name = colon and name == self.name
+            name, _colon, subjects = key.rpartition(": ")
             names_all_subjects = self.subjects <= set(subjects.split(", "))
-            if key == str(self) or (has_same_name and names_all_subjects):
+            if key == str(self) or (name == self.name and names_all_subjects):
                 return key
         return None
 
@@ -253,7 +248,9 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
     asked: list[str] = []
 
     def open_choices(suspect: Suspect) -> list[list[str]]:
-        return [[name for name in names if not is_inside(name, asked)] for names in suspect.symptom.choices]
+        # What differs together with a known counter is a likelier explanation than a balance that differs only here.
+        choices = sorted(suspect.symptom.choices, key=lambda names: not any(is_inside(name, asked) for name in names))
+        return [[name for name in names if not is_inside(name, asked)] for names in choices]
 
     while left:
         first = min(left, key=lambda each: (len(each.symptom.choices), len(open_choices(each)[0]), each.is_cut_short))

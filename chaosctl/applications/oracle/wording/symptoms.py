@@ -21,12 +21,7 @@ from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import Harm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
-from chaosctl.applications.oracle.wording.differences import (
-    Difference,
-    cell_text,
-    differences_of,
-    names_text,
-)
+from chaosctl.applications.oracle.wording.differences import Difference, cell_text, differences_of, names_text
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
@@ -93,7 +88,7 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         ]
     if diagnosis.choices and diagnosis.doubt:
         details.append(diagnosis.doubt)
-    question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question.format_map(facts)
+    question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
 
     # Only what is proven names its harm.
     if diagnosis.is_proven and diagnosis.harm:
@@ -222,7 +217,7 @@ def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialA
 def _details(anomaly: Anomaly, analysis: TrialAnalysis) -> list[str]:
     if anomaly.type is invariants.SCENARIO_FAILS:
         return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
-    if anomaly.ending is Ending.TWICE and not anomaly.type.question:
+    if anomaly.ending is Ending.TWICE:
         # One row less than after two requests looks like a correct retry, unless we also show what was doubled.
         sent_once = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
         return _first_differences(sent_once, analysis)
