@@ -58,19 +58,25 @@ class ProgressLine:
 
 
 @contextmanager
-def searching() -> Iterator[ProgressLine]:
-    """Give a search a line for its progress, which is erased at the end.
-
-    Meanwhile SIGINT and SIGTERM raise KeyboardInterrupt, so that the search can stop and report its partial results.
-    """
-    line = ProgressLine()
+def interruptible() -> Iterator[None]:
+    """Let SIGINT and SIGTERM raise KeyboardInterrupt, so that a command can still report its partial results."""
     numbers = signal.SIGINT, signal.SIGTERM
     previous_handlers = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
     try:
-        yield line
+        yield
     finally:
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
+
+
+@contextmanager
+def searching() -> Iterator[ProgressLine]:
+    """Give an `interruptible` search a line for its progress, which is erased at the end."""
+    line = ProgressLine()
+    try:
+        with interruptible():
+            yield line
+    finally:
         line.draw("")
 
 

@@ -21,7 +21,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, read_results, 
 from chaosctl.cli import report_error_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import file_for_github, in_github, print_notice, report_to_github, stdout_symbols
-from chaosctl.cli.progress import showing_progress
+from chaosctl.cli.progress import interruptible, showing_progress
 from chaosctl.cli.report import AsHtml, JunitFile, print_comparison, print_run, write_index, write_junit
 from chaosctl.cli.running import run_one, runs_on_cluster
 from chaosctl.experiment.library import find_experiment
@@ -96,6 +96,7 @@ def run(
     """
     overrides = overrides or []
     with recorded_command(results, " ".join(experiments), junit, as_html=as_html) as command, ExitStack() as stack:
+        stack.enter_context(interruptible())
         files = expand_folders(experiments, print_notice)
         names = select(files, keyword)
         is_list = len(files) > 1 or files != experiments
@@ -117,7 +118,7 @@ def run(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            if plans[0].subject.has_default_plan and not is_list:
+            if (plans[0].subject.has_default_plan or plans[0].experiment.system.broken) and not is_list:
                 options = ["--time", SUGGESTED_TIME, *(word for each in overrides for word in ("--set", each))]
                 printer.longer_command = run_command(names[0], *mask(options), results=results, command="explore")
         # Read the baselines now, so that a missing one is reported before anything runs.

@@ -208,3 +208,16 @@ def test_only_an_isolated_leader_may_be_called_stale(judged, kind, row, is_advis
     run = judged(builder, "leader-steps-down")
     assert run.verdict.checks["leader-steps-down"].result == "fail"
     assert ("stale-leader" in reasons(run)) == is_advised
+
+
+def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
+    builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
+    builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))
+    summary = summary_of(judged(builder.fault(1500, 1600, "pause", name="later", targets=["n2"])))
+    assert [summary.fault.text.count(word) for word in ("earlier", "crash", "later", "any or all")] == [0, 1, 1, 1]
+
+
+def test_a_threshold_that_was_missed_before_the_fault_does_not_blame_it(store):
+    builder = RunBuilder().call(100, 50).call(1100, 50).fault(1000, 2000, targets=["n1"])
+    missed = {"metric": "latency-p50", "max": 10, "value": 50, "result": "fail"}
+    assert "n1" not in summary_of(store(builder, {"verdict": "fail", "thresholds": [missed]})).fault.text

@@ -62,13 +62,18 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
 
 
 def blamed_faults(run: StoredRun) -> Sequence[FaultPeriod]:
-    """Return the faults behind a failure, or none if the run does not show which ones they are."""
+    """Return the faults behind a failed check, or none if the run does not show which ones they are."""
     recording, faults = run.recording, Phases.of(run.recording).faults
     check = next(iter(failed_checks(run).values()), None)
     if check is None:
         return ()
-    if fault := fault_to_blame(run, check):
-        return [fault]
+    if last := fault_to_blame(run, check):
+        if step := next((step for step in recorded_steps(recording) if last in step.faults), None):
+            return step.faults
+        # Nobody reads the data back between timed faults, so any of them since the lost write may have done it.
+        loss = first_loss(run)
+        since_ns = min(last.start_ns, loss.write.invoked.time) if loss else last.start_ns
+        return [each for each in faults if each.start_ns <= last.start_ns and each.end_ns >= since_ns]
     # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
     if stuck := [step for step in recorded_steps(recording) if check.overdue and not step.end.has_recovered]:
         return stuck[0].faults
@@ -127,7 +132,8 @@ def _where_lost(recording: Recording) -> str:
 
 def _when_lost(run: StoredRun) -> str:
     loss = first_loss(run)
-    if loss is None or not Phases.of(run.recording).faults:
+    is_ambiguous = len(blamed_faults(run)) > 1 and not recorded_steps(run.recording)
+    if loss is None or is_ambiguous or not Phases.of(run.recording).faults:
         return ""
     one = "it" if len(visibility_of(run.recording).lost) == 1 else "the first of them"
     if loss.fault is None:

@@ -7,24 +7,25 @@
 An answer claims only what was checked. So each of its phrases comes from one check, or from a metric that has samples.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from math import inf
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.history.files.findings import Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.verdict.blame import action_behind
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.reports.details.harm import blamed_faults, doubled_count, failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.rows import Row, row_of, threshold_on
 from chaosctl.reports.timeline.facts import roles_at
-from chaosctl.reports.timeline.outages import downtime_notes, downtime_phrases
+from chaosctl.reports.timeline.outages import downtime_notes, downtime_phrases, fault_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.text import printable
 
 MAX_PHRASES = 2
+MAX_FAULTS = 3
 
 OF_LIVENESS = ("answers", "leader-replaced")
 """Like the checks of `Rank.PROGRESS`, these say nothing about data."""
@@ -38,11 +39,11 @@ HARMS_OF_WORKLOAD = {
     "lock held twice": ("mutual-exclusion",),
     "ID given twice": ("unique-ids",),
     "message lost or skipped": ("kafka",),
+    "effect applied twice": ("single-effect", "sold-once", "one-effect-a-task"),
 }
 """What a workload is about, with the checks that look for it. After a pass, the answer is "no" and these words."""
 
 OTHER_HARMS = {
-    "work done twice": ("single-effect", "sold-once", "one-effect-a-task"),
     "message delivered twice": ("single-delivery",),
     "work lost or doubled": ("effects", "changes"),
     "wrong answer": ("linearizable", "echo", "ack-truth", "statement-order", "counter-sums", "cache-reads"),
@@ -74,7 +75,7 @@ def consistency_row(run: StoredRun) -> Row:
     is_open = any(check.result == "unknown" for check in of_safety.values()) or not run.recording.complete
 
     if is_data_harmed or is_open:
-        phrases = harms[:MAX_PHRASES] or ["data harmed" if is_data_harmed else "not proven"]
+        phrases = harms or ["data harmed" if is_data_harmed else "not proven"]
     elif harms:  # The first finding is about the worst harm, so a reader wants to know if that is absent.
         phrases = [*harms, *(f"but {text}" for text, is_harm in findings[:1] if not is_harm)][:MAX_PHRASES]
     else:
@@ -88,6 +89,7 @@ def consistency_row(run: StoredRun) -> Row:
         note = f"{failed_count} of {total} failed"
     else:
         note = f"{total} passed" if passed_count == len(checks) else f"{passed_count} of {total} passed"
+    note += ", which allow that" if harms and result is Verdict.PASS and not failed_count else ""
     value = ", ".join([*phrases, *leaders]) or ("no violation" if of_safety else "not checked")
     return Row("consistency", printable(value), note if checks else "", "" if result is Verdict.PASS else result)
 
@@ -111,20 +113,33 @@ def downtime_row(run: StoredRun) -> Row:
 def fault_row(run: StoredRun) -> Row:
     """Return the fault behind a failure. It says so if the run has none to blame."""
     recording, phases = run.recording, Phases.of(run.recording)
-    blamed = blamed_faults(run) if failed_checks(run) or len(phases.faults) > 1 else phases.faults
-    if len(blamed) == 1:  # It may only have brought out the damage of an earlier action, or of a fault that goes on.
-        [last] = blamed
-        action = action_behind(last, recording)
-        earlier = [each for each in phases.faults if each.row is action or each.start_ns <= last.start_ns < each.end_ns]
-        blamed = [*[each for each in earlier if each is not last][-1:], last]
+    blamed = blamed_faults(run) if failed_checks(run) else _behind_threshold(run)
     clauses = []
-    for fault in blamed:
+    for fault in blamed[:MAX_FAULTS]:
         name = "" if fault.row.name == fault.row.kind else fault.row.name
         clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
         time = "" if recording.info.is_counterexample else time_phrase(fault, phases.end_ns)
         clauses.append(join_nonempty(": ", name, clause + time))
     without = "the run does not tie this failure to one fault" if phases.faults else "none was injected"
-    return Row("fault", printable("; ".join(clauses)) or without)
+    note = f"any or all of {len(blamed)} faults" if blamed[1:] and not recording.info.is_stepwise else ""
+    return Row("fault", printable("; ".join(clauses)) or without, note)
+
+
+def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
+    """Return the fault behind the first missed threshold: its own, that of the longest outage, or the only one."""
+    faults = Phases.of(run.recording).faults
+    missed = next((each for each in (run.verdict.thresholds if run.verdict else ()) if each.result == "fail"), None)
+    if missed is None:
+        return ()
+    if missed.fault:
+        return [each for each in faults if each.row.name == missed.fault]
+    if missed is threshold_on(run, "downtime"):
+        return list(filter(None, [fault_behind_downtime(run.recording)]))
+    before = overall_value(run, missed.metric, "before")
+    was_met = before is None or (missed.min or -inf) <= (before.value or 0) <= (
+        inf if missed.max is None else missed.max
+    )
+    return faults if was_met and len(faults) == 1 else ()
 
 
 def _checked(run: StoredRun, harms: dict[str, tuple[str, ...]]) -> Iterator[tuple[str, bool]]:
@@ -143,6 +158,8 @@ def _counted(run: StoredRun) -> Iterator[tuple[str, bool]]:
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
         yield f"{'at least ' * lost.is_lower_bound}{count_text(int(lost.value), f'acknowledged {noun}')} lost", True
+    elif lost and lost.is_lower_bound and stale and stale.value:  # Later writes have covered what those reads missed.
+        yield f"{noun}s may be lost", True
     elif lost and lost.samples:
         yield f"no lost {noun} seen" if lost.is_lower_bound else f"no {noun} lost", False
     if doubled := doubled_count(run):

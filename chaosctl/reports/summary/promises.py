@@ -98,7 +98,9 @@ def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -
 
 def _describes_all_harm(promise: str, recording: Recording) -> bool:
     """Return whether the run shows only what the promise allows. One that removes a check would pass any other test."""
-    if promise != "cache" and _has_lost_writes(visibility_of(recording)):
+    if promise == "cache":  # Keys that vanish in a crash do not show that they may vanish at any time.
+        return _is_lost_before_crashes(recording)
+    if _has_lost_writes(visibility_of(recording)):
         return False
     if promise == "no-failover":
         return not any(failure.successor for failure in leader_failures(recording))
@@ -111,6 +113,11 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
         ]
         return all(side_at(each.nodes[0], (each.start_ns + each.end_ns) // 2) == MINORITY for each in lasting)
     return True
+
+
+def _is_lost_before_crashes(recording: Recording) -> bool:
+    crash_ns = min((row.time for row in recording.faults if row.is_crash_start), default=END_OF_TIME)
+    return any(read.missed and read.call.ended_ns < crash_ns for read in visibility_of(recording).reads)
 
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:

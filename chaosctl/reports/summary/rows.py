@@ -108,7 +108,7 @@ def row_of(
     bounds = bounds_text(measured)
     notes = [
         "disturbed" if is_disturbed else "",
-        f"the {which} is {bounds}" if which and bounds else bounds,
+        f"the {number} may be {bounds}" if which and bounds else bounds,
         polled,
         *notes,
     ]

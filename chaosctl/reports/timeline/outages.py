@@ -29,11 +29,13 @@ def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
     cut_off = [gap for gap in notable_outages(outages.select(Slice(side=MINORITY))) if gap not in counted]
     has_minority = bool(cut_off and of_few) and any(side.is_majority for side in phases.sides)
 
-    fault = _fault_behind(longest, recording) if longest and len(phases.faults) > 1 else None
+    fault = fault_behind_downtime(recording) if len(phases.faults) > 1 else None
     kind = f'for "{longest.f}" operations' if longest and longest.f else ""
     yield join_nonempty(
         " ", length, kind or "for the majority" * has_minority, f"after {fault.row.name}" if fault else ""
     )
+    if longest is None:
+        yield from _our_stop(recording)
     longest_s = longest.seconds if longest else 0
     for gap, homes in nlargest(1, of_few, key=lambda each: each[0].seconds):
         if has_minority or gap.seconds > longest_s:
@@ -44,10 +46,12 @@ def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
             yield f"but only {share_text(recording, period)} served for {length_s:.1f} s"
 
 
-def _fault_behind(outage: Gap, recording: Recording) -> FaultPeriod | None:
-    """Return the last fault before the first missed operation. A later one, such as a promotion, may be the cure."""
-    first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
-    return last_fault_before(max(outage.start_ns, first_ns), recording)
+def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
+    """Return the last fault before the longest outage began. A later one, such as a promotion, may be the cure."""
+    for outage in nlargest(1, notable_outages(outages_of(recording).select(Slice())), key=attrgetter("seconds")):
+        first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
+        return last_fault_before(max(outage.start_ns, first_ns), recording)
+    return None
 
 
 def downtime_notes(recording: Recording) -> Iterator[str]:
@@ -56,9 +60,15 @@ def downtime_notes(recording: Recording) -> Iterator[str]:
     counted = notable_outages(outages.select(Slice()))
     if len(counted) > 1:
         yield f"{len(counted)} outages, {sum(outage.seconds for outage in counted):.1f} s in all"
+    if counted:
+        yield from _our_stop(recording)
+
+
+def _our_stop(recording: Recording) -> Iterator[str]:
+    outages = outages_of(recording)
     ours = [gap for gap in outages.of_system if overlapping_spans(outages.stops_of_majority, gap.at_most)]
     if text := outage_text(recording, ours):
-        yield f"{text} when chaosctl stopped a majority of the nodes"
+        yield f"{text} when chaosctl stopped {'a majority' if recording.info.nodes[1:] else 'the only node'}"
 
 
 def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:

@@ -4,6 +4,7 @@ import io
 import json
 import re
 import shlex
+import signal
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -103,7 +104,7 @@ def test_k_selects_and_x_stops(run_folder, options, names, exit_code):
 def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypatch):
     def run_until_second(plan, real=run_command.run_one, **options):
         if plan.experiment.name != "first":
-            raise KeyboardInterrupt
+            signal.raise_signal(signal.SIGTERM)
         return real(plan, **options)
 
     monkeypatch.setattr(run_command, "run_one", run_until_second)
