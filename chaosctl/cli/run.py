@@ -144,10 +144,12 @@ def run(
             command.add(result.folder)
             codes.append(result.exit_code)
 
-            if baseline and not result.interrupted:
-                codes.append(_compare_with_baseline(result.folder, baselines[name], results))
-            command.errors.pop(name, None)
-            printer.show(name, result.folder)
+            try:
+                if baseline and not result.interrupted:
+                    codes.append(_compare_with_baseline(result.folder, baselines[name], results))
+                command.errors.pop(name, None)
+            finally:
+                printer.show(name, result.folder)
         printer.summarize(len(names))
     raise typer.Exit(ExitCode.worst(codes))
 
@@ -234,6 +236,8 @@ def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) 
     if verdict is None or (not verdict.as_expected and any(each.result == "fail" for each in verdict.checks.values())):
         print_notice(f"{saved.name} was not compared with its baseline, because the run has failed.")
         return ExitCode.UNKNOWN
+    if not verdict.as_expected:
+        print_notice(printable(f"{saved.name} is not as expected: {verdict.why}"))
     comparison = saved.compare(results)
     write_json(folder / BASELINE_FILE, comparison)
     return comparison.exit_code

@@ -131,8 +131,9 @@ class Simulated(Engine):
         experiment = StoredExperiment(highlight=plan.experiment.highlight)
         run = StoredRun(Path(), {}, result.recording, result.verdict, result.metrics, experiment)
         summary = summary_of(run)
-        why = summary.reasons[0] if summary.reasons else result.verdict.why
-        metrics = "; ".join(f"{row.name}: {row.value}" for row in summary.rows)
+        is_explained = summary.consistency.result == "fail" or not summary.reasons
+        why = summary.consistency.value if is_explained else summary.reasons[0]
+        metrics = "; ".join(f"{row.name}: {row.value}" for row in (summary.downtime, *summary.metrics))
         if self._is_wanted(moves):
             self.forecast = Forecast(now_ns, end_ns, result.verdict.verdict, as_sentence(printable(why)), metrics)
 

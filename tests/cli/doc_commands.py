@@ -146,7 +146,9 @@ def fast_version(words: list[str]) -> list[str]:
     if applications or services:
         return ["validate", *(applications or services)]
     if name == "run" and "--simulate" not in arguments:
-        needs_processes = any(_experiment_contains(word, "command = ", SERVICE_HEADER) for word in arguments)
+        needs_processes = any(
+            _experiment_contains(word, "command = ", SERVICE_HEADER) for word in _without_option(arguments, "--junit")
+        )
         return ["validate", *arguments] if needs_processes else ["run", "--simulate", *arguments]
     if name == "compare" and _experiment_contains(arguments[0], SERVICE_HEADER):
         # Several runs of servers take minutes. `--vary KEY=A,B` becomes `--set KEY=A`.

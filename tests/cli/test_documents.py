@@ -8,6 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import COMMANDS, app
+from chaosctl.reports.ci.document import schema as report_schema
 from tests.conftest import SHORT_PAXOS
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "schemas" / "commands.schema.json").read_text(encoding="utf-8"))
@@ -82,7 +83,7 @@ def test_baseline_comparison_matches_the_schema(run_json):
     document = run_json("run", "--simulate", "ask.toml", "--baseline", "--json", "--all")
 
     assert document["baseline"]["worse"] == 1
-    assert schema_errors("baseline", document) == []
+    jsonschema.validate(document, report_schema())
 
 
 def test_schema_rejects_invalid_documents():

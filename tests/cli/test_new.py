@@ -109,4 +109,4 @@ def test_a_demonstration_that_is_fixed_says_so(more):
     fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.rule=majority"])
     assert (broken.exit_code, fixed.exit_code) == (0, 1)
     assert "NO CHECK FAILED" in fixed.output.splitlines()[0]
-    assert ["each side has a leader" in each.output for each in (broken, fixed)] == [True, False]
+    assert ["acknowledged writes lost" in each.output for each in (broken, fixed)] == [True, False]

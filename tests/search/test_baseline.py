@@ -371,6 +371,7 @@ def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
     result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", impossible)
 
     assert "FAIL  ask" in result.stdout
+    assert "is not as expected: " in result.stderr
 
 
 def test_a_failed_check_is_worse_in_a_seed_that_already_missed_a_threshold():
