@@ -44,6 +44,11 @@ TEXT = "text"
 PORT_ONLY = "port"
 """`{db:5432|port}` is an address without its host."""
 
+HOST_ONLY = "host"
+"""`{self:8080|host}` is an address without its port."""
+
+ADDRESS_PARTS = (HOST_ONLY, PORT_ONLY)
+
 _PLACEHOLDER = re.compile(
     r"\{(?P<escaped>\{[\w:|]+\})\}"  # {{word}}
     r"|(?<!\$)\{"  # ${NAME} is an environment variable.
@@ -83,9 +88,9 @@ def fill_text(template: str, values: PlaceholderValues, escape: Callable[[str], 
         if match["name"] not in values:
             return match[0]
         text = as_text(values[match["name"]])
-        if match["encoding"] == PORT_ONLY:
-            _host, _, port = text.rpartition(":")
-            return port
+        if match["encoding"] in ADDRESS_PARTS:  # `{peers:8080}` has several addresses.
+            addresses = (address.rpartition(":") for address in text.split(","))
+            return ",".join(host if match["encoding"] == HOST_ONLY else port for host, _, port in addresses)
         if match["encoding"] == BASE64:
             text = b64encode(text.encode()).decode()
         return escape(text)

@@ -25,7 +25,8 @@ from chaosctl.experiment.placeholders import fill, fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter import sqlite_files
 from chaosctl.services.adapter.commands import ABSOLUTE_PATH, Command, fill_command, node_values
-from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body, value_at
+from chaosctl.services.adapter.http.exchange import Exchange
+from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body
 from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.operations import Operation, Operations, OwnOperations, StandardOperations
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
@@ -213,11 +214,14 @@ class Program(System):
         response = session.send(request, values, max_redirects=0)  # A follower may redirect to the leader.
         document = parse_body(response.body)
         self.leader_answer = request.compared_values(document, values)  # Even a status 503 may name the leader.
-        if not response.is_2xx or not request.is_success(document, values):
+        exchange = Exchange(request, values, response.status, response.body, document, lambda: "leader: not known")
+        if exchange.matches(request.indeterminate):
+            raise Indeterminate(exchange.summary)
+        if not exchange.is_success:
             return None
         if not request.answer:
             return 0  # The service has no terms.
-        term = value_at(document, request.answer)
+        term = exchange.answer
         return term if type(term) is int else None
 
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:

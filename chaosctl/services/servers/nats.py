@@ -111,7 +111,7 @@ class Nats(System):
             client.jetstream.add_stream(name=STREAM_NAME, subjects=[STREAM_NAME], num_replicas=replicas, storage="file")
         )
         cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
-        if cluster is None:  # A single server.
+        if cluster is None or not self.node.peers:  # A single server.
             return True
         up_to_date = {replica.name for replica in cluster.replicas or () if replica.current}
         up_to_date.add(cluster.leader)  # `replicas` lists only the followers.
@@ -121,9 +121,9 @@ class Nats(System):
     def term_led(self, client: "_Client") -> int | None:
         """Return Raft's term if this server leads the stream."""
         cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
-        if cluster is None:  # A single server always leads.
+        if not self.node.peers:  # A single server always leads. It has no Raft, though some versions report a cluster.
             return 1
-        if cluster.leader != self.node.name:
+        if cluster is None or cluster.leader != self.node.name:
             return None
         (file,) = Path(self.node.folder).glob(TERM_AND_VOTE_FILE)
         return int.from_bytes(file.read_bytes()[:TERM_BYTES], "little")

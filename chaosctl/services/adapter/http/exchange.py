@@ -9,7 +9,8 @@
 
 After `refused`, 421, 429 or no connection, the client offers the operation to another node.
 
-`success` and `refused` are keys of the request in the experiment file; see `RequestTemplate`.
+The matchers of the request come before this table. The first that fits decides: `missing`, `indeterminate`, `refused`,
+and then `success`.
 
 A failed operation certainly changed nothing, and raises Refused. An *indeterminate* one may have changed something, and
 raises Indeterminate. The difference matters: the checks blame the service if a failed write shows up later.
@@ -23,8 +24,11 @@ import msgspec
 from chaosctl.experiment.placeholders import TEXT, PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
+from chaosctl.services.adapter.http.matcher import Alternative, alternatives
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.servers.system import Indeterminate, Refused
+
+SUCCESS_STATUSES = range(200, 300)
 
 BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})
 """Statuses that a correct request does not get: the file is wrong, or the service is."""
@@ -56,6 +60,7 @@ class Exchange(msgspec.Struct, frozen=True):
     request: RequestTemplate
     values: PlaceholderValues
     status: int
+    body: bytes
     document: object
     """The parsed body of the response."""
     summarize: Callable[[], str]
@@ -72,14 +77,18 @@ class Exchange(msgspec.Struct, frozen=True):
         return value_at(self.document, self.request.answer)
 
     @property
-    def has_missing_status(self) -> bool:
-        """Whether the status means that the key does not exist, or that the queue is empty."""
-        return self.status == self.request.missing
+    def is_missing(self) -> bool:
+        """Whether the response means that the key does not exist, or that the queue is empty."""
+        return self.matches(self.request.missing)
 
     @property
-    def has_missing_body(self) -> bool:
-        """Whether the body means that. It can only with `missing = "absent"`."""
-        return self.request.missing == "absent" and self.answer is ABSENT
+    def is_success(self) -> bool:
+        if self.matches([self.request.indeterminate, self.request.refused]):
+            return False
+        same = [value_at(self.document, path) for path in self.request.same]
+        return all(value is not ABSENT and value == same[0] for value in same) and any(
+            map(self._fits, self._successes())
+        )
 
     @property
     def text_hint(self) -> str:
@@ -91,47 +100,66 @@ class Exchange(msgspec.Struct, frozen=True):
         texts = " and ".join(f'"{{{name}|{TEXT}}}"' for name in dict.fromkeys(numbers))
         return f" If the service takes text and no numbers, write {texts} in `body`."
 
+    def matches(self, matcher: object) -> bool:
+        return any(map(self._fits, alternatives(matcher)))
+
     def raise_unless_succeeded(self, refusals: Container[int] | None = None) -> None:
         """Raise Refused or Indeterminate as the table above says.
 
         A plain Refused counts as an outage, and one with PRECONDITION_FAILED as the "no" of a healthy service. Pass
         `refusals` if such a "no" is to be expected: those BAD_REQUEST_STATUSES that then are no sign of a mistake.
         """
+        if self.is_success:
+            return
+        if self.matches(self.request.indeterminate):
+            raise Indeterminate(self.summary, status=0 if self.status in SUCCESS_STATUSES else self.status)
+        if self.matches(self.request.refused):
+            raise Refused(self.summary)
         self._raise_for_status(refusals or ())
         self._raise_for_body(None if refusals is None else ErrorCode.PRECONDITION_FAILED)
 
     def raise_unless_accepted(self) -> None:
         """The same for a login or a setup request. It may be a form, which sets its cookie and redirects."""
-        if self.status not in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):
-            self._raise_for_status(refusals=())
-        self._raise_for_body(refusal_code=None)
+        is_form = self.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER) and not self._successes()
+        (msgspec.structs.replace(self, status=HTTPStatus.OK) if is_form else self).raise_unless_succeeded()
+
+    def _successes(self) -> list[Alternative]:
+        """Return the items of `success` that permit this status. One that names no status permits 2xx."""
+        items = list(alternatives(self.request.success)) or [Alternative([], [])]
+        return [item for item in items if self.status in (item.statuses or SUCCESS_STATUSES)]
+
+    def _fits(self, item: Alternative) -> bool:
+        if item.lacks_answer:
+            return self.answer is ABSENT and self.is_success
+        if item.statuses and self.status not in item.statuses:
+            return False
+        return all(condition.holds(self.body, self.document, self.values) for condition in item.conditions)
 
     def _raise_for_status(self, refusals: Container[int]) -> None:
         status = self.status
-        if status in self.request.refused or status in TRY_AGAIN_STATUSES:
+        if status in TRY_AGAIN_STATUSES:
             raise Refused(self.summary)
         if status in BAD_REQUEST_STATUSES and status not in refusals:
             hint = self.text_hint
             raise RequestMismatch(f"{self.summary}." if hint else self.summary, status=status, hint=hint)
         if 400 <= status < 500 and status != HTTPStatus.REQUEST_TIMEOUT:
             raise Refused(self.summary, ErrorCode.PRECONDITION_FAILED, status=status)
-        if not 200 <= status < 300:
+        if status not in SUCCESS_STATUSES:
             raise Indeterminate(self.summary, status=status)
 
     def _raise_for_body(self, refusal_code: ErrorCode | None) -> None:
-        """Raise Refused or Indeterminate unless the body matches `success` and `same`.
+        """Raise Refused or Indeterminate for a 2xx that does not match `success` or `same`.
 
         With `success = {ok = true}`, the body `{"ok": false}` is the service's "no", so the operation failed. An empty
-        body or an HTML page says neither yes nor no, so the operation is indeterminate.
+        body or an HTML page says neither yes nor no, so the operation is indeterminate. So is a 202 with `success = 201`.
         """
         request = self.request
-        if request.is_success(self.document, self.values):
-            return
         is_set = {"`success`": request.success not in (None, []), "`same`": bool(request.same)}
         why = f"{self.summary} does not match {' and '.join(key for key in is_set if is_set[key])}"
 
-        needs_json = isinstance(request.success, dict) or bool(request.same)
+        successes = self._successes()
+        needs_json = request.same or any(each.path for item in successes for each in item.conditions)
         is_json = isinstance(self.document, dict | list)
-        if self.document is None or (needs_json and not is_json):
+        if not successes or self.document is None or (needs_json and not is_json):
             raise Indeterminate(why)
         raise Refused(why, refusal_code)

@@ -72,12 +72,12 @@ class Operations(ABC):
         def summarize() -> str:
             return f"{session.describe_request(request, values)}: {session.describe(response)}"
 
-        exchange = Exchange(request, values, response.status, parse_body(response.body), summarize)
+        exchange = Exchange(request, values, response.status, response.body, parse_body(response.body), summarize)
         # In the preflight no token can have expired, so the same status shows a mistake in the file.
         is_logged_out = (
             self.options.login and response.status == HTTPStatus.UNAUTHORIZED and "preflight" not in operation
         )
-        if is_logged_out and not exchange.has_missing_status:
+        if is_logged_out and not exchange.is_missing:
             raise Refused(exchange.summary)  # The next operation logs in again.
         return exchange
 
@@ -131,10 +131,10 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
         404                 *missing*: the service says that there is no value, which is a proper answer
         200 {}              ABSENT: the body has nothing at `answer`, which is an error
     """
-    if not exchange.has_missing_status:
+    is_missing = exchange.is_missing
+    if not is_missing:
         exchange.raise_unless_succeeded(REFUSALS.get(operation))
     has_value = operation in VALUE_FIELDS
-    is_missing = exchange.has_missing_status or (has_value and exchange.has_missing_body)
     value = with_integers(exchange.answer) if has_value and not is_missing else None
 
     if expected is not None:

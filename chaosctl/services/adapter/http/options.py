@@ -5,7 +5,6 @@ placeholders such as `{listen:8080}` or `{key}`.
 """
 
 import json
-from collections.abc import Iterator
 from functools import partial
 from urllib.parse import quote
 
@@ -22,6 +21,7 @@ from chaosctl.experiment.placeholders import (
     stands_alone,
 )
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
+from chaosctl.services.adapter.http.matcher import alternatives
 from chaosctl.services.servers.system import SystemOptions
 
 
@@ -34,12 +34,11 @@ class RequestTemplate(msgspec.Struct, frozen=True):
     headers: dict[str, str] = {}
     answer: str = ""
     """The JSON path of the operation's value. Empty for the whole body."""
-    missing: int | str | None = None
-    """The status for a key that does not exist, or "absent" if the body then has nothing at `answer`."""
-    refused: list[int] = []
-    """Statuses which mean that the node cannot serve now, and has changed nothing."""
+    # Matchers, as matcher.py explains.
     success: object = None
-    """What the body of a successful response is, or a table of JSON paths with the values that it has there."""
+    missing: object = None
+    refused: object = None
+    indeterminate: object = None
     same: list[str] = []
     """JSON paths at which a successful response has equal values."""
 
@@ -55,22 +54,15 @@ class RequestTemplate(msgspec.Struct, frozen=True):
             return fill_text(self.body, values).encode()
         return json.dumps(fill(self.body, values)).encode()
 
-    def is_success(self, document: object, values: PlaceholderValues) -> bool:
-        """Return whether a response body has equal values at all paths of `same`, and matches `success`."""
-        if self.same:
-            first, *others = [value_at(document, path) for path in self.same]
-            if first is ABSENT or any(other != first for other in others):
-                return False
-        return self.success is None or _matches_success(document, fill(self.success, values))
-
     def compared_values(self, document: object, values: PlaceholderValues) -> dict[str, str]:
-        """Return the values that `is_success` compares, if they may name a node. Those that are null are left out.
+        """Return the values that `success` and `same` compare, if they may name a node. Those that are null are left out.
 
         On n3, `success = { role = "leader", leader = "{name}" }` may give {"leader": "n1", "{name}": "n3"}.
         """
         compared = {path: value_at(document, path) for path in self.same}
-        for path, template in _leaves(self.success):
-            if any(match["word"] in (*ADDRESS_WORDS, *PROPERTY_WORDS) for match in placeholders(template)):
+        for path, template, is_part in (each for item in alternatives(self.success) for each in item.conditions):
+            names_node = any(match["word"] in (*ADDRESS_WORDS, *PROPERTY_WORDS) for match in placeholders(template))
+            if names_node and not is_part:
                 compared |= {path: value_at(document, path), as_text(template): fill(template, values)}
         return {key: as_text(value) for key, value in compared.items() if value not in (ABSENT, None)}
 
@@ -113,19 +105,3 @@ class HttpOptions(SystemOptions, frozen=True):
     A service that the user runs may still have the keys of an earlier run. With the prefix 42, the key 7 becomes
     42000007, and the key "cart" becomes "cart-42".
     """
-
-
-def _leaves(expected: object, path: str = "") -> Iterator[tuple[str, object]]:
-    """Yield each value in `success` with its whole path."""
-    if isinstance(expected, dict):
-        for step, value in expected.items():
-            yield from _leaves(value, f"{path}.{step}" if path else step)
-    else:
-        yield path, expected
-
-
-def _matches_success(actual: object, expected: object) -> bool:
-    """Compare two values as text. If `expected` is a table, its keys are paths into `actual`."""
-    if isinstance(expected, dict):
-        return all(_matches_success(value_at(actual, path), value) for path, value in expected.items())
-    return actual is not ABSENT and as_text(actual) == as_text(expected)

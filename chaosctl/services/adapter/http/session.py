@@ -138,7 +138,9 @@ class HttpSession:
         """Return an exchange whose errors show only the body of a rejection, because any other may hold a secret."""
         answer = self.describe(response) if response.status >= HTTPStatus.BAD_REQUEST else f"status {response.status}"
         summary = f"{toml_key}: {self.describe_request(request, self._node_values)}: {answer}"
-        return Exchange(request, self._node_values, response.status, parse_body(response.body), lambda: summary)
+        return Exchange(
+            request, self._node_values, response.status, response.body, parse_body(response.body), lambda: summary
+        )
 
     def _quote(self, body: bytes) -> str:
         """Return the start of a body in quotes and without secrets, or "" if it is empty."""

@@ -26,10 +26,20 @@ NAME_SYNTAX = re.compile(r"[A-Za-z][\w-]{0,39}", re.ASCII)
 """The name of an action becomes part of the names of faults."""
 
 KEYS_BY_FORM = {
-    "a request": (*HTTP_METHODS, "body", "headers", "success", "same", "timeout"),
-    "`run`": ("run", "timeout"),
+    "a request": (
+        *HTTP_METHODS,
+        "body",
+        "headers",
+        "success",
+        "refused",
+        "indeterminate",
+        "same",
+        "timeout",
+        "leader_only",
+    ),
+    "`run`": ("run", "timeout", "leader_only"),
     "`start`": ("start", "kill_after"),
-    "a built-in action": ("timeout",),
+    "a built-in action": ("timeout", "leader_only"),
 }
 """The keys that each form of action reads, beside `leave_out`."""
 
@@ -69,6 +79,12 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     elif lacking := [name for name, service in _targeted(system, target).items() if action not in service.actions]:
         problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
         scope.diagnostics.add((*path, "target"), problem)
+    elif target_names(target) != ["leader"] and any(
+        service.actions[action].leader_only
+        for service in _targeted(system, target or "all").values()
+        if action in service.actions
+    ):
+        scope.diagnostics.add((*path, "target"), f'must be "leader", because the action "{action}" has `leader_only`.')
 
 
 def check_command_fault(
@@ -134,6 +150,11 @@ def _check_keys(
     for key in action.model_dump(exclude_defaults=True, warnings=False):
         if key not in (*KEYS_BY_FORM[form], "leave_out"):
             scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
+
+    if action.leader_only and not (
+        service.leader or (scope.can_ask_service_for_leader and service is scope.experiment.system.tested_server)
+    ):
+        scope.diagnostics.add((*path, "leader_only"), "needs a `leader` request, which tells who leads.", at_key=True)
 
     addresses = () if service.kind else scope.service_placeholders()
     if action.run:
