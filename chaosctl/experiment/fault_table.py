@@ -91,6 +91,8 @@ class Need(Enum):
     """Files that a real program has written, and must read again."""
     SYNCS = auto()
     """Syncs to the disk that chaosctl sees."""
+    WALL_CLOCK = auto()
+    """A wall clock that chaosctl can step for one node alone."""
     SIGNALS = auto()
     """Programs that may handle a signal."""
     CONNECTIONS = auto()

@@ -75,6 +75,9 @@ class Control(Protocol):
     def terminate(self, node: str, grace_s: float) -> None:
         """Send SIGTERM to a service, and kill it if it has not ended after `grace_s`."""
 
+    def set_wall_clock(self, node: str, offset_ns: int) -> None:
+        """Step the clock of a node's real programs, if it has any, even while they are down or paused."""
+
     def cut_power(self, node: str) -> None:
         """Discard the unsynced writes of a killed node."""
 

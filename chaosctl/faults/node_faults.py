@@ -5,7 +5,7 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `a
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
 For any other system, validation rejects such a fault, because its `requirements` have `Need.PATTERN`.
-A service can have disk faults and an operator too, because its adapter takes those messages.
+A service can have disk faults, a step of its clock and an operator too, because its adapter does those.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
@@ -319,6 +319,10 @@ Offset = Annotated[
 """A duration in seconds that may be negative."""
 
 
+MAX_REAL_OFFSET_S = 50 * 365.25 * 86400
+"""Linux knows no time before 1970."""
+
+
 class Clock(NodeFault):
     """Makes the clocks of nodes wrong: `offset` moves them, `drift` makes them faster or slower.
 
@@ -335,10 +339,15 @@ class Clock(NodeFault):
     """How far the clock jumps ahead. A negative value sets it back."""
     drift: Share = Field(0.0, gt=-1)
     """How much faster the clock runs. With 0.1 it gains one second in ten, so the node's timeouts expire earlier
-    too."""
+    too. Only for patterns."""
 
     def requirements(self) -> Iterator[Requirement]:
-        yield Requirement("kind", Need.PATTERN)
+        yield from super().requirements()
+        yield Requirement("kind", Need.WALL_CLOCK)
+        if self.drift:
+            yield Requirement("drift", Need.PATTERN, "The clock of a real program can only jump, so use `offset`.")
+        if abs(self.offset) > MAX_REAL_OFFSET_S:
+            yield Requirement("offset", Need.PATTERN, "The clock of a real program can jump by at most 50 years.")
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -352,6 +361,9 @@ class Clock(NodeFault):
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
             nodes.repair_clock(node, occurrence)
+
+    def advice_for_effect(self) -> str:
+        return "Choose a target that is running at that time"
 
     def clause(self, hit: Hit, names: Names) -> str:
         are = is_or_are(hit.targets)

@@ -21,7 +21,7 @@ import msgspec
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.node.messages import Clock, Disconnect, Disk, Message
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 _DISK_SEVERITY = get_args(DiskAfterCrash)
 """From least to most data lost."""
@@ -142,6 +142,12 @@ class Nodes:
         if impairments := self._impairments[node, Disk]:
             impairments[-1].occurrence.affected.add(node)
 
+    def clock_affected(self, node: str, offset_ns: int) -> None:
+        """Count a node as affected by the clock faults that are in force, if it runs with their offset."""
+        if offset_ns == to_ns(self._clocks[node].offset) and not self._pauses[node]:
+            for impairment in self._impairments[node, Clock]:
+                impairment.occurrence.affected.add(node)
+
     def repair(self, node: str, occurrence: Occurrence, reset: Disk | Disconnect) -> None:
         """Undo `impair`: send `reset`, then the latest message of that type that is still in force."""
         remaining = self._remove_impairment(node, occurrence, type(reset))
@@ -165,6 +171,7 @@ class Nodes:
     def _update_clock(self, node: str) -> None:
         faults = [message for _, message in self._impairments[node, Clock] if isinstance(message, Clock)]
         self._clocks[node].replace_faults(faults, self.control.now_ns())
+        self.control.set_wall_clock(node, to_ns(self._clocks[node].offset))
 
     def _resend_impairments(self, node: str) -> None:
         """Send a running node the impairment of each type that is in force."""
@@ -175,7 +182,7 @@ class Nodes:
                 self._send_impairment(node, latest.occurrence, message)
 
     def _send_impairment(self, node: str, occurrence: Occurrence, message: Message) -> None:
-        if not self.control.has_adapters:  # A real program may never sync, so only `disk_affected` shows an effect.
+        if not self.control.has_adapters:  # An adapter reports an effect: see `disk_affected` and `clock_affected`.
             occurrence.affected.add(node)
         self.control.send_control(node, message)
 

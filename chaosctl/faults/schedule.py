@@ -112,6 +112,10 @@ class Schedule:
         """Report that a disk fault has delayed or failed a call of a real program."""
         self._nodes.disk_affected(node)
 
+    def saw_wrong_clock(self, node: str, offset_ns: int) -> None:
+        """Report that the wall clock of a real program has this offset."""
+        self._nodes.clock_affected(node, offset_ns)
+
     def end_load(self, *, is_early: bool = False) -> None:
         """End all active faults, latest first, and log those that never happened. Further calls do nothing.
 

@@ -91,6 +91,9 @@ class FakeControl:
         self._log_call("crash", node)
         self.down.add(node)
 
+    def set_wall_clock(self, node: str, offset_ns: int) -> None:
+        pass
+
     def cut_power(self, node: str) -> None:
         self._log_call("cut_power", node)
 

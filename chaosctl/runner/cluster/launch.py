@@ -34,6 +34,8 @@ class NodeProgram(msgspec.Struct, frozen=True):
     """Whether its last line on stderr has one of chaosctl's prefixes. Any other program could print one by chance."""
     tests_its_children: bool = False
     """Whether faults are meant for its child processes. A pause then stops only those, whatever their session."""
+    set_wall_clock: Callable[[Path, int], None] = lambda _data_directory, _offset_ns: None
+    """Steps the clock of programs that take no control messages."""
     cut_power: Callable[[Path], None] = lambda _data_directory: None
     """Discards the unsynced writes of a killed node, unless every crash does that anyway."""
 

@@ -76,6 +76,12 @@ class DiskErrorReport(msgspec.Struct, tag_field="type", tag="disk_error"):
     """An adapter lets the first call of its programs fail since a fault has broken their disk."""
 
 
+class WrongClockReport(msgspec.Struct, tag_field="type", tag="wrong_clock"):
+    """An adapter has a program whose wall clock has this offset."""
+
+    offset_ns: int
+
+
 class DamageReport(msgspec.Struct, tag_field="type", tag="file_damaged"):
     """An adapter damages a file for a crash. `file` is None if it has found none."""
 
@@ -128,6 +134,7 @@ _decode_report = msgspec.json.Decoder(
     | SyncReport
     | DelayedSyncReport
     | DiskErrorReport
+    | WrongClockReport
     | DamageReport
     | PointReport
     | ProblemReport
@@ -173,6 +180,9 @@ class NodeListener:
             excerpt = bytes(envelope.body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
             self._journal.event(MalformedLine, node=node, line=excerpt)
             return
+        self._on_report(node, report, envelope)
+
+    def _on_report(self, node: str, report: object, envelope: Envelope) -> None:
         match report:
             case EventReport():
                 self._on_event(node, report, envelope)
@@ -183,6 +193,8 @@ class NodeListener:
             case DiskErrorReport():
                 self._members.by_name[node].has_had_disk_error = True
                 self._schedule.saw_disk_effect(node)
+            case WrongClockReport():
+                self._schedule.saw_wrong_clock(node, report.offset_ns)
             case DamageReport() if self._members.by_name[node].due_damages:
                 self._members.saw_damage(node, report.file, report.offset)
             case PointReport():

@@ -47,6 +47,7 @@ from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.slow_disk import SlowDisk
+from chaosctl.services.linux.wall_clock import WallClock, exempt_this_process
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
 from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
@@ -73,6 +74,8 @@ def main() -> None:
     """Enter the node's network, and be the init process of its programs, so that faults find their daemons too."""
     instructions = Instructions.read(Path.cwd())
     enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
+    if instructions.has_clock_fault:
+        exempt_this_process()
     run_as_init(partial(_run_node, instructions))
     sys.exit(1)  # Only an exception leads here, and its thread has printed it.
 
@@ -90,7 +93,10 @@ def _run_node(instructions: Instructions) -> NoReturn:
     output = _Output(instructions.node.name, settings.incarnation)
     disk = SlowDisk(instructions.disk_calls, output.report_delayed_sync)
     disk_errors = DiskErrors(data_folder, output.report_disk_error)
-    guard = Guard(instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, disk_errors)
+    clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
+    guard = Guard(
+        instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, disk_errors, clock
+    )
     if is_first_start:
         guard.run(driver.run_once_programs)
         output.report_step("once")
@@ -328,6 +334,9 @@ class _Output:
 
     def report_delayed_sync(self) -> None:
         self._send(RUNNER, {"type": "sync_delayed"})
+
+    def report_wrong_clock(self, offset_ns: int) -> None:
+        self._send(RUNNER, {"type": "wrong_clock", "offset_ns": offset_ns})
 
     def report_disk_error(self) -> None:
         self._send(RUNNER, {"type": "disk_error"})

@@ -287,6 +287,7 @@ class Instructions(msgspec.Struct):
     """For a program of the user that the adapter starts on this machine."""
     disk_calls: frozenset[str] = frozenset()
     """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
+    has_clock_fault: bool = False
 
     def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
         """Return a command with the values of this node, and these, in place of its placeholders. Secrets stay."""

@@ -6,7 +6,7 @@ program waits until its adapter has looked at the destination. One to an outside
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
 
-A process can have only one filter for its system calls, so the guard also receives those of a slow or failing disk.
+A process can have only one filter for its system calls, so the guard also receives those for disks and clocks.
 """
 
 import errno
@@ -33,6 +33,7 @@ from chaosctl.services.linux.call_filter import Call, Destination, answer, filte
 from chaosctl.services.linux.disk_errors import DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
+from chaosctl.services.linux.wall_clock import CLOCK_CALLS, WallClock
 from chaosctl.support.process_tree import ancestor_variables, descendants
 
 POLL_S = 0.3
@@ -87,7 +88,7 @@ class Boundary(msgspec.Struct, frozen=True):
 
 
 class Guard:
-    """Watches the processes that are started through `run`. Without a boundary and a disk, it watches nothing."""
+    """Watches the processes that are started through `run`. Without a boundary, disk or clock, it watches nothing."""
 
     def __init__(
         self,
@@ -96,13 +97,15 @@ class Guard:
         report: Callable[[Finding, str], None],
         abort: Callable[[str], NoReturn],
         disk_errors: DiskErrors | None = None,
+        clock: WallClock | None = None,
     ) -> None:
+        self._clock = clock
         self._disk_errors = disk_errors
         self._report = report
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
         self._connects: SimpleQueue[Call] = SimpleQueue()  # Each thread of a program waits for at most one.
-        calls = set(disk.calls if disk else ())
+        calls = set(disk.calls if disk else ()) | set(CLOCK_CALLS if clock else ())
         if boundary:
             self._destinations = Destinations(boundary, report)
             calls.add("connect")
@@ -114,12 +117,14 @@ class Guard:
         try:
             filter_fd = self._starter.submit(filter_this_thread, calls).result()
         except OSError as error:
-            if disk or not boundary:
-                abort(f"cannot watch the disk of the program: {error}")
+            if disk or clock or not boundary:
+                abort(f"cannot watch the system calls of the program: {error}")
             self._start_thread(self._poll, boundary.ports)
             return
         self._start_thread(self._receive_calls, filter_fd, disk)
         self._start_thread(self._answer_connects, filter_fd)
+        if clock:
+            self._start_thread(clock.follow_forever, filter_fd, abort)
         if disk:
             # Before 3.11.5, Python keeps its global lock during vfork(2). A child that cannot execute its program
             # writes the error, and would wait forever for our answer.
@@ -141,6 +146,9 @@ class Guard:
     def _receive_calls(self, filter_fd: int, disk: SlowDisk | None) -> None:
         while True:
             if not (call := next_call(filter_fd)):
+                continue
+            if self._clock and call.name in CLOCK_CALLS:
+                self._clock.handle(filter_fd, call)
                 continue
             if self._disk_errors and self._disk_errors.intercept(filter_fd, call):
                 continue

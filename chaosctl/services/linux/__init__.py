@@ -10,5 +10,6 @@ The other mechanisms are independent of each other:
     power_cut.py        disks that lose what was not synced
     call_filter.py      holds back system calls: a `connect` to an outside server, or a sync (slow_disk.py)
     disk_errors.py      lets syncs and writes fail, through that filter
+    wall_clock.py       steps the wall clock of single programs, through that filter and vdso.py
     users.py            runs servers under accounts of their own if chaosctl is root
 """

@@ -24,7 +24,7 @@ from chaosctl.support.libc import call_libc, libc
 ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 """From linux/audit.h."""
 
-CALL_NUMBERS = {
+CALL_NUMBERS: dict[str, tuple[int, int | None]] = {
     "seccomp": (317, 277),
     "connect": (42, 203),
     "fsync": (74, 82),
@@ -42,18 +42,39 @@ CALL_NUMBERS = {
     "fallocate": (285, 47),
     "copy_file_range": (326, 285),
     "splice": (275, 76),
+    "futex": (202, 98),
+    "clock_gettime": (228, 113),
+    "gettimeofday": (96, 169),
+    "time": (201, None),
+    "arch_prctl": (158, None),
 }
 """In the order of `ARCHITECTURES`."""
 
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
-LOAD, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
-NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
+LOAD, JUMP_IF_EQUAL, JUMP_IF_SET, RETURN = 0x20, 0x15, 0x45, 0x06
+NUMBER_OFFSET, ARCHITECTURE_OFFSET, ARGUMENTS_OFFSET = 0, 4, 16
 RET_USER_NOTIF, RET_ALLOW = 0x7FC00000, 0x7FFF0000
 SET_MODE_FILTER = 1
 SPEC_ALLOW, NEW_LISTENER, TSYNC_ESRCH, WAIT_KILLABLE_RECV = 4, 8, 16, 32
 NOTIF_RECV, NOTIF_SEND, NOTIF_ID_VALID = 0xC0502100, 0xC0182101, 0x80082102
 CONTINUE = 1
+
+FUTEX_CLOCK_REALTIME = 256
+
+UNFILTERED = 0x6B636F6C
+"""An arbitrary mark. A `clock_gettime` that has it as its sixth argument does not wait."""
+
+EXEMPTIONS = {
+    "clock_gettime": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 5), (JUMP_IF_EQUAL, 1, 0, UNFILTERED)],
+    "futex": [  # Only one with a deadline on the wall clock waits.
+        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 1),
+        (JUMP_IF_SET, 0, 3, FUTEX_CLOCK_REALTIME),
+        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 3),
+        (JUMP_IF_EQUAL, 1, 0, 0),
+    ],
+}
+"""Rules that let a call pass, by skipping the rule that follows them."""
 
 NOTIFICATION = struct.Struct("=QI4xi12x6Q")
 """struct seccomp_notif: its ID, the thread, the number of the call, and its arguments."""
@@ -93,14 +114,17 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     numbers = {name: number for number, name in _call_names().items()}
     seccomp = numbers["seccomp"]
+    allow = (RETURN, 0, 0, RET_ALLOW)
     rules = [  # A jump says how many rules to skip if the values are equal, and how many if not.
         (LOAD, 0, 0, ARCHITECTURE_OFFSET),
-        (JUMP_IF_EQUAL, 0, len(calls) + 1, ARCHITECTURES[platform.machine()]),
+        (JUMP_IF_EQUAL, 1, 0, ARCHITECTURES[platform.machine()]),
+        allow,
         (LOAD, 0, 0, NUMBER_OFFSET),
-        *((JUMP_IF_EQUAL, len(calls) - index, 0, numbers[name]) for index, name in enumerate(calls)),
-        (RETURN, 0, 0, RET_ALLOW),
-        (RETURN, 0, 0, RET_USER_NOTIF),
     ]
+    for name in calls:
+        of_call = [*EXEMPTIONS.get(name, ()), (RETURN, 0, 0, RET_USER_NOTIF), allow]
+        rules += [(JUMP_IF_EQUAL, 0, len(of_call), numbers[name]), *of_call]
+    rules.append(allow)
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
     call_libc("prctl", PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
@@ -145,20 +169,20 @@ def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:
     _respond(filter_fd, call, error_number, 0 if error_number else CONTINUE)
 
 
-def feign_success(filter_fd: int, call: Call) -> None:
-    """Let a call return 0, although it has done nothing."""
-    _respond(filter_fd, call, 0, 0)
+def feign_success(filter_fd: int, call: Call, result: int = 0) -> None:
+    """Let a call return `result`, although it has done nothing."""
+    _respond(filter_fd, call, 0, 0, result)
 
 
-def _respond(filter_fd: int, call: Call, error_number: int, flags: int) -> None:
+def _respond(filter_fd: int, call: Call, error_number: int, flags: int, result: int = 0) -> None:
     with suppress(FileNotFoundError):
-        _control(filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, 0, -error_number, flags))
+        _control(filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, result, -error_number, flags))
 
 
 @cache
 def _call_names() -> dict[int, str]:
     column = list(ARCHITECTURES).index(platform.machine())
-    return {numbers[column]: name for name, numbers in CALL_NUMBERS.items()}
+    return {number: name for name, numbers in CALL_NUMBERS.items() if (number := numbers[column]) is not None}
 
 
 def _control(filter_fd: int, request: int, data: bytes) -> bytes:

@@ -2,6 +2,7 @@
 
 import socket
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
@@ -38,6 +39,15 @@ def stream(tmp_path, monkeypatch):
             client.run(client.jetstream._nc.close())
         finally:
             process.kill()
+
+
+def test_a_single_server_leads_even_if_it_reports_a_cluster(stream, monkeypatch):
+    async def as_in_nats_2_10(_name):
+        return SimpleNamespace(cluster=SimpleNamespace(leader="n1", replicas=None))
+
+    server, client = stream
+    monkeypatch.setattr(client.jetstream, "stream_info", as_in_nats_2_10)
+    assert server.term_led(client) == 1
 
 
 def test_a_read_fetches_only_what_is_new(stream):

@@ -151,7 +151,8 @@ class Exchange(msgspec.Struct, frozen=True):
         """Raise Refused or Indeterminate for a 2xx that does not match `success` or `same`.
 
         With `success = {ok = true}`, the body `{"ok": false}` is the service's "no", so the operation failed. An empty
-        body or an HTML page says neither yes nor no, so the operation is indeterminate. So is a 202 with `success = 201`.
+        body or an HTML page says neither yes nor no, so the operation is indeterminate. So is a 202 with
+        `success = 201`.
         """
         request = self.request
         is_set = {"`success`": request.success not in (None, []), "`same`": bool(request.same)}

@@ -15,7 +15,7 @@ Values are compared as text. Many bodies have a field "status", so only a number
 """
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from chaosctl.experiment.placeholders import PlaceholderValues, as_text, fill
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
@@ -68,7 +68,8 @@ def alternatives(matcher: object) -> Iterator[Alternative]:
 
 
 def _statuses(value: object) -> list[int]:
-    return [item for item in (value if isinstance(value, list) else [value]) if type(item) is int]
+    items: list[Any] = value if isinstance(value, list) else [value]
+    return items if all(type(item) is int for item in items) else []
 
 
 def _conditions(expected: object, path: str = "") -> Iterator[Condition]:

@@ -55,7 +55,7 @@ class RequestTemplate(msgspec.Struct, frozen=True):
         return json.dumps(fill(self.body, values)).encode()
 
     def compared_values(self, document: object, values: PlaceholderValues) -> dict[str, str]:
-        """Return the values that `success` and `same` compare, if they may name a node. Those that are null are left out.
+        """Return the values that `success` and `same` compare, if they may name a node and are not null.
 
         On n3, `success = { role = "leader", leader = "{name}" }` may give {"leader": "n1", "{name}": "n3"}.
         """

@@ -71,6 +71,8 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     known = sorted({name for service in system.services.values() for name in service.actions})
     if scope.diagnostics.has_error_at("system"):
         return
+    services = _targeted(system, target or "all").values()
+    of_leader = {name for service in services for name, each in service.actions.items() if each.leader_only}
     if not known:
         table = path_text(system.path_of(next(iter(system.services))))
         scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
@@ -79,11 +81,7 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     elif lacking := [name for name, service in _targeted(system, target).items() if action not in service.actions]:
         problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
         scope.diagnostics.add((*path, "target"), problem)
-    elif target_names(target) != ["leader"] and any(
-        service.actions[action].leader_only
-        for service in _targeted(system, target or "all").values()
-        if action in service.actions
-    ):
+    elif action in of_leader and target_names(target) != ["leader"]:
         scope.diagnostics.add((*path, "target"), f'must be "leader", because the action "{action}" has `leader_only`.')
 
 
@@ -151,9 +149,10 @@ def _check_keys(
         if key not in (*KEYS_BY_FORM[form], "leave_out"):
             scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
 
-    if action.leader_only and not (
-        service.leader or (scope.can_ask_service_for_leader and service is scope.experiment.system.tested_server)
-    ):
+    tells_leader = service.leader or (
+        scope.can_ask_service_for_leader and not scope.experiment.system.has_leader_request
+    )
+    if action.leader_only and not tells_leader:
         scope.diagnostics.add((*path, "leader_only"), "needs a `leader` request, which tells who leads.", at_key=True)
 
     addresses = () if service.kind else scope.service_placeholders()

@@ -199,6 +199,56 @@ def test_the_missing_status_means_that_the_key_does_not_exist(service):
     assert raised.value.code == ErrorCode.KEY_DOES_NOT_EXIST
 
 
+@pytest.mark.parametrize(
+    ("matcher", "status", "body", "fits"),
+    [
+        (409, 409, b"", True),
+        (409, 200, b"409", False),
+        ("409", 200, b"409", True),
+        ("no", 200, b"no rows", False),
+        ({"contains": "for {name}"}, 200, b"no rows for n1", True),
+        ({"error": {"contains": "rows"}}, 200, b'{"error": "no rows"}', True),
+        ({"error": {"contains": ""}}, 200, b'{"error": null}', False),
+        ({"status": "gone"}, 200, b'{"status": "gone"}', True),
+        ({"status": [500, 503], "a": {"b": 7}}, 500, b'{"a": {"b": 7}}', True),
+        ({"status": 500, "a": 7}, 200, b'{"a": 7}', False),
+        ({"status": 200, "a": 7}, 200, b'{"a": 8}', False),
+        ([503, {"a": 7}], 200, b'{"a": 7}', True),
+    ],
+)
+def test_a_matcher_means_the_same_in_every_key(service, matcher, status, body, fits):
+    service.respond(status, body)
+    for key, outcome in {
+        "success": "ok",
+        "missing": "failed",
+        "refused": "failed",
+        "indeterminate": "indeterminate",
+    }.items():
+        assert (outcome_of(service.driver(write={key: matcher}), WRITE) == outcome) == fits, key
+    assert (service.driver(leader={"method": "GET", "path": "/", "success": matcher}).term_led() == 0) == fits
+
+
+@pytest.mark.parametrize(
+    ("keys", "status"),
+    [
+        ({"indeterminate": {"contains": "timeout"}, "refused": {"contains": "Error"}, "success": "done"}, 200),
+        ({"indeterminate": {"contains": "timeout"}, "missing": "absent", "answer": "value"}, 200),
+        ({"missing": "absent", "answer": "value"}, 500),
+        ({"success": {"contains": "timeout"}}, 500),
+        ({"success": 201}, 202),
+    ],
+)
+def test_a_doubtful_answer_stays_indeterminate(service, keys, status):
+    service.respond(status, b"Error: timeout")
+    assert outcome_of(service.driver(write=keys), WRITE) == "indeterminate"
+
+
+def test_a_node_that_does_not_know_whether_it_leads_has_not_answered(service):
+    service.respond(200, b"busy")
+    with pytest.raises(Indeterminate):
+        service.driver(leader={"method": "GET", "path": "/", "indeterminate": "busy"}).term_led()
+
+
 def test_a_dequeue_from_an_empty_queue_is_ok(service):
     service.respond(404)
     assert service.driver().perform(DEQUEUE) is None

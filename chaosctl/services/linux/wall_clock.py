@@ -1,0 +1,144 @@
+"""The wall clock of the programs of one node, which a `clock` fault steps. The machine's clock is never set.
+
+The runner writes the offset to a file, because a clock must also change while its node is down, starting or paused.
+The adapter passes it on to the processes that run under its filter of system calls, which holds these for us:
+
+    arch_prctl        A program makes this call at its very start, for its thread-local storage. It has one thread then
+                      and has not read the time, so this is when we patch it (vdso.py).
+    clock_gettime,    A program reads the time past the vDSO, so we answer in place of the kernel.
+    gettimeofday, time
+    futex             A thread waits until a time of the wall clock. The kernel would compare that with the true time,
+                      so with a clock that is an hour ahead, a wait for one second would take an hour.
+"""
+
+import errno
+import os
+import struct
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from chaosctl.services.linux import vdso
+from chaosctl.services.linux.call_filter import INT_MASK, Call, answer, feign_success
+from chaosctl.support.process_tree import descendants
+from chaosctl.support.units import NS_PER_S
+
+CLOCK_CALLS = frozenset({"arch_prctl", "clock_gettime", "gettimeofday", "time", "futex"})
+
+OFFSET_FILE = "clock-offset"
+"""Beside the data folder, in nanoseconds."""
+
+POLL_S = 0.005
+MAX_ATTEMPTS = 200
+
+REPEAT_S = 0.2
+"""How often all processes get the offset again. One that was forked during a step may have the old one."""
+
+TIMESPEC = struct.Struct("=qq")
+
+# From linux/futex.h.
+FUTEX_COMMAND_MASK = 0x7F
+FUTEX_WAIT_BITSET = 9
+
+
+def set_wall_clock(data_folder: Path, offset_ns: int) -> None:
+    """Step the clock of the node with this data folder. The runner calls it."""
+    draft = data_folder.with_name(f"{OFFSET_FILE}.new")
+    draft.write_text(str(offset_ns))
+    draft.replace(data_folder.with_name(OFFSET_FILE))
+
+
+def exempt_this_process() -> None:
+    """Let the adapter read the time past its own filter. Call it before any thread starts.
+
+    On some machines the vDSO makes a system call. We could not answer it, because Python keeps its global lock there.
+    """
+    vdso.patch(os.getpid(), 0)
+
+
+class WallClock:
+    """Calls `report` with the offset again and again while a program has a wrong clock."""
+
+    def __init__(self, data_folder: Path, report: Callable[[int], None]) -> None:
+        self._report = report
+        self._file = data_folder.with_name(OFFSET_FILE)
+        self._offset_ns = self._read_offset()
+        self._lock = threading.Lock()
+        self._waits: list[Call] = []
+
+    def follow_forever(self, filter_fd: int, abort: Callable[[str], NoReturn]) -> None:
+        """Keep all processes at the runner's offset."""
+        due_s = 0.0 if self._offset_ns else float("inf")
+        while True:
+            time.sleep(POLL_S)
+            with self._lock:
+                offset_ns = self._read_offset()
+                if offset_ns != self._offset_ns or time.monotonic() > due_s:
+                    self._offset_ns, due_s = offset_ns, time.monotonic() + REPEAT_S
+                    if self._step_all(abort) and offset_ns:
+                        self._report(offset_ns)
+                while self._waits:  # A futex may wake for no reason. Its thread looks why, and waits again.
+                    feign_success(filter_fd, self._waits.pop())
+
+    def handle(self, filter_fd: int, call: Call) -> None:
+        """Answer one of CLOCK_CALLS."""
+        # After an error, the kernel rejects a bad pointer, and `_step_all` a process that is closed to us.
+        with self._lock, suppress(OSError, OverflowError, struct.error):
+            if call.name == "arch_prctl":
+                vdso.patch(call.thread_id, self._offset_ns)
+            elif self._offset_ns:
+                with vdso.memory_of(call.thread_id) as memory:
+                    return self._answer_with_offset(filter_fd, call, memory)
+        return answer(filter_fd, call)
+
+    def _answer_with_offset(self, filter_fd: int, call: Call, memory: int) -> None:
+        now = seconds, nanoseconds = divmod(time.time_ns() + self._offset_ns, NS_PER_S)
+        match call.name, call.arguments:
+            case "futex", [_, operation, _, deadline, *_] if operation & FUTEX_COMMAND_MASK == FUTEX_WAIT_BITSET:
+                if now < TIMESPEC.unpack(os.pread(memory, TIMESPEC.size, deadline)):
+                    self._waits.append(call)
+                else:
+                    answer(filter_fd, call, errno.ETIMEDOUT)
+            case "clock_gettime", [clock, result, *_] if clock & INT_MASK in vdso.WALL_CLOCKS:
+                os.pwrite(memory, TIMESPEC.pack(*now), result)
+                feign_success(filter_fd, call)
+            case "gettimeofday", [result, *_]:
+                os.pwrite(memory, TIMESPEC.pack(seconds, nanoseconds // 1000), result)
+                feign_success(filter_fd, call)
+            case "time", [result, *_]:
+                if result:
+                    os.pwrite(memory, struct.pack("=q", seconds), result)
+                feign_success(filter_fd, call, seconds)
+            case _:
+                answer(filter_fd, call)
+
+    def _step_all(self, abort: Callable[[str], NoReturn]) -> bool:
+        """Return whether any process has got the offset."""
+        has_stepped = False
+        for pid in descendants(os.getpid()):
+            try:
+                has_stepped |= vdso.set_offset(pid, self._offset_ns)
+            except OSError as error:
+                if self._is_closed_to_us(pid):
+                    abort(f"the fault clock cannot reach process {pid} of the service: {error.strerror}")
+        vdso.set_offset(os.getpid(), 0)  # A child shares our memory between its vfork and its exec.
+        return has_stepped
+
+    def _is_closed_to_us(self, pid: int) -> bool:
+        """Try again, because a process also denies access while it changes its user or exits, and as a zombie."""
+        for _ in range(MAX_ATTEMPTS):
+            try:
+                if Path(f"/proc/{pid}/cmdline").read_bytes():
+                    vdso.set_offset(pid, self._offset_ns)
+                return False
+            except (FileNotFoundError, ProcessLookupError):
+                return False
+            except OSError:
+                time.sleep(POLL_S)
+        return True
+
+    def _read_offset(self) -> int:
+        return int(self._file.read_text()) if self._file.exists() else 0
