@@ -319,10 +319,6 @@ Offset = Annotated[
 """A duration in seconds that may be negative."""
 
 
-MAX_REAL_OFFSET_S = 50 * 365.25 * 86400
-"""Linux knows no time before 1970."""
-
-
 class Clock(NodeFault):
     """Makes the clocks of nodes wrong: `offset` moves them, `drift` makes them faster or slower.
 
@@ -346,8 +342,6 @@ class Clock(NodeFault):
         yield Requirement("kind", Need.WALL_CLOCK)
         if self.drift:
             yield Requirement("drift", Need.PATTERN, "The clock of a real program can only jump, so use `offset`.")
-        if abs(self.offset) > MAX_REAL_OFFSET_S:
-            yield Requirement("offset", Need.PATTERN, "The clock of a real program can jump by at most 50 years.")
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()

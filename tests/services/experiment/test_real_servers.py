@@ -38,7 +38,6 @@ operations.write = {{ put = "/{{key}}", body = "{{value}}" }}
         (START + ACTION, "needs a `leader` request"),
         (START + LEADER + ACTION + FAULT + 'kind = "operator"\ncommand = "compact"', 'must be "leader"'),
         (START + CLOCK + "drift = 0.1", "can only jump"),
-        (START + CLOCK + 'offset = "-999999h"', "50 years"),
         ('endpoints = ["http://localhost:1"]\n' + CLOCK + 'offset = "1s"', "Use a command fault"),
     ],
 )
