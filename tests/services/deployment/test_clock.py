@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.history.downtimes import downtimes_of
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.vdso import can_patch
 from chaosctl.support.errors import MissingRequirement
+from chaosctl.support.units import NS_PER_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_patch(), reason="needs Linux on x86-64")]
 
@@ -54,6 +56,8 @@ def test_a_step_reaches_children_and_restarts_and_counts_only_at_a_running_node(
         'kind = "pause", target = "n1", at = "1s", duration = "2s"',
         f'name = "paused", {CLOCK}, target = "n1", at = "1.5s", duration = "500ms"',
     )
+    if downtimes_of(finished.recording)["n2"][0].ready_ns > 4 * NS_PER_S:
+        pytest.skip("the machine was too busy to restart n2 during the fault")
     stepped = offsets_seen("n2")
     assert stepped.pop("start") == [0, OFFSET_S]
     assert stepped == {way: [0, OFFSET_S, 0] for way in ("fork", "exec", "time", "gettimeofday", "syscall", "wait")}
