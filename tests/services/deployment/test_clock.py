@@ -56,7 +56,7 @@ def test_a_step_reaches_children_and_restarts_and_counts_only_at_a_running_node(
         'kind = "pause", target = "n1", at = "1s", duration = "2s"',
         f'name = "paused", {CLOCK}, target = "n1", at = "1.5s", duration = "500ms"',
     )
-    if downtimes_of(finished.recording)["n2"][0].ready_ns > 4 * NS_PER_S:
+    if downtimes_of(finished.recording)["n2"][-1].ready_ns > 4 * NS_PER_S:
         pytest.skip("the machine was too busy to restart n2 during the fault")
     stepped = offsets_seen("n2")
     assert stepped.pop("start") == [0, OFFSET_S]
