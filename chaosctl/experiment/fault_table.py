@@ -158,8 +158,9 @@ class FaultTable(Table):
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them."""
     adaptive: bool = False
     """Fits a step of a `stepwise` run to the system, as in the default plan. The step waits for a single leader, a
-    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. If the step
-    stops a majority of the nodes, its downtime is reported apart."""
+    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault also
+    goes on while a healthy majority has no leader or serves nothing. A step is skipped if its links were idle even in a
+    takeover. If it stops a majority of the nodes, its downtime is reported apart."""
 
     def awaits_leaders(self) -> bool:
         """Return whether its end depends on who leads."""

@@ -44,7 +44,7 @@ PROMISES = {
     "stale-leader": Promise(
         "an isolated leader may keep its claim, as in Raft without check-quorum", is_about_leaders=True
     ),
-    "no-failover": Promise("no node needs to take over from a failed leader", is_about_leaders=True),
+    "no-failover": Promise("the others need not take over or serve when a node fails", is_about_leaders=True),
 }
 
 

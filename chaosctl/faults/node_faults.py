@@ -382,6 +382,8 @@ class Disk(NodeFault):
     """What is wrong with the disk: `slow`, `fsync-error` or `full`."""
     sync: Duration | None = Field(None, gt=0)
     """With `slow`: the extra time that each sync takes."""
+    until: Literal["one-leader"] | None = None
+    """Lets a step of a service outlast its `duration` while two nodes lead. This needs `stepwise`."""
 
     @field_validator("mode", mode="before")
     @classmethod

@@ -40,6 +40,8 @@ class PlannedFault(msgspec.Struct, eq=False):
     windows: list[Window]
     """The windows that have not opened yet."""
     has_origin_passed: bool = False
+    has_timer: bool = True
+    """False if it outlasts its length until the runner ends it."""
     hold: Hold | None = None
     """If set, the message that fires the trigger waits until this returns, so that other requests can overtake it."""
     active_count: int = 0

@@ -139,14 +139,15 @@ class Schedule:
 
     # Calls from a driver, which chooses its faults one by one during the run: `add`, wait, then `withdraw`.
 
-    def add(self, fault: FaultTable) -> PlannedFault:
-        """Schedule another fault during the run. Its times count from now.
+    def add(self, fault: FaultTable, *, has_timer: bool = True) -> PlannedFault:
+        """Schedule another fault during the run. Its times count from now. Without a timer, `end_hold` must end it.
 
         The runner may withdraw a fault whose message did not come, and add it again for a second try. We then forget
         the first try. Otherwise `end_load` would log that the fault never happened, even if the second try worked.
         """
         self._planned = [other for other in self._planned if other.occurrence_count or other.fault != fault]
         (planned,) = plan_faults([cast("Fault", fault)], self._control.random, self._load_ns)
+        planned.has_timer = has_timer
         self._planned.append(planned)
         self.wanted_types |= planned.fault.awaited_messages()
         self._schedule(planned, self._control.now_ns())
@@ -319,7 +320,7 @@ class Schedule:
                 occurrence.until.point.arm_to_report(self._control)
         now_ns = self._control.now_ns()
         end_ns = occurrence.end_time_ns(now_ns)
-        if end_ns is not None and occurrence.planned.hold is None:
+        if end_ns is not None and occurrence.planned.has_timer and occurrence.planned.hold is None:
             # A late start must not turn an end that the file puts at the end of the workload into one of ours.
             occurrence.planned_end_ns = end_ns - (0 if occurrence.due_ns is None else now_ns - occurrence.due_ns)
             self._control.call_at(end_ns, partial(self._end, occurrence))

@@ -52,6 +52,7 @@ CHECKS: dict[str, str] = {
     "acknowledged-messages": "chaosctl.analysis.checks.transactions.messaging:AcknowledgedMessages",
     # Any system.
     "progress": "chaosctl.analysis.checks.liveness.progress:Progress",
+    "majority-goes-on": "chaosctl.analysis.checks.liveness.majorities:MajorityGoesOn",
     "no-exceptions": "chaosctl.analysis.checks.liveness.progress:NoExceptions",
     "answers": "chaosctl.analysis.checks.liveness.answers:Answers",
     "durable-answers": "chaosctl.analysis.checks.liveness.answers:DurableAnswers",

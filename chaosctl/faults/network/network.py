@@ -58,6 +58,8 @@ class Network:
         self._packet_network: PacketNetwork | None = None
         self.connected_nodes: set[str] = set()
         """The nodes that the TCP proxy has forwarded a connection to. The runner reports servers that nobody used."""
+        self.used_links: set[LinkEnds] = set()
+        """The client and the server of each connection that the TCP proxy has accepted."""
         self.power_cuts: Counter[str] = Counter()
         """How often each node has lost power. The proxy sees from it that the sender of a connection is gone."""
         self.end_connections: Callable[[Effect], None] = lambda _effect: None

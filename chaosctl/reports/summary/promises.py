@@ -9,13 +9,14 @@ does harm here: a user who follows it hides a bug. So each kind of promise must 
 
 import json
 from dataclasses import replace as replace_recording
+from itertools import pairwise
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
-from chaosctl.analysis.history.leadership import leader_failures, overlaps_of
-from chaosctl.analysis.history.phases import MINORITY, FaultPeriod, Phases
+from chaosctl.analysis.history.leadership import overlaps_of, terms_of
+from chaosctl.analysis.history.phases import FAULTS, MINORITY, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import Visibility, first_seen_lost, hashable_set, vanished_writes
@@ -101,7 +102,9 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
     if promise != "cache" and _has_lost_writes(visibility_of(recording)):
         return False
     if promise == "no-failover":
-        return not any(failure.successor for failure in leader_failures(recording))
+        phase_at = Phases.of(recording).phase_at
+        successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
+        return all(phase_at(term.start_ns) != FAULTS for term in successors)
     if promise == "stale-leader":  # A leader that still reaches a majority could know better.
         side_at = Phases.of(recording).side_at
         lasting = [
@@ -115,7 +118,8 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
     of_election = election_checks(promises, has_terms=recording.info.has_terms, awaits_takeover=True)
-    return {*promised_checks(recording.info.workload, promises), *of_election}
+    of_majority = [] if "no-failover" in promises else ["majority-goes-on"]
+    return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
 
 
 def _has_lost_writes(visibility: Visibility) -> bool:

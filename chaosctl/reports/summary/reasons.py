@@ -7,6 +7,7 @@
 
 from collections.abc import Iterator
 
+from chaosctl.analysis.checks.liveness.majorities import single_points_of_failure
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
@@ -62,6 +63,7 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if not (verdict.verdict == "unknown" and info.short_timeouts and info.timeout_advice):
         yield info.timeout_warning
     if verdict.verdict == "pass":
+        yield from single_points_of_failure(recording)
         yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
         for step in events_of(recording, StepRepeated):
             yield (

@@ -126,7 +126,7 @@ def _candidates(
             others += cluster.faults_of_leader()
         # Many published bugs need one of these, so they must not be as rare as the plan's other steps.
         actions = _actions_without_restart(of_plan, system)
-        others += [step for step in of_plan if step.fault.is_failover()]
+        others += [step for step in of_plan if step.fault.awaits_leaders()]
         others += [*actions, *cluster.actions_in_partitions(actions)]
     return of_plan, others
 

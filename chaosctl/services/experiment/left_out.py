@@ -8,7 +8,7 @@ from collections.abc import Collection
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults import FAULTS
 from chaosctl.faults.node_faults import Crash
-from chaosctl.services.experiment.connections import has_peers, transport_of
+from chaosctl.services.experiment.connections import failover_peers, has_peers, transport_of
 from chaosctl.services.experiment.model import NO_WORKLOAD, ServiceExperiment, ServiceSystem
 
 ONLY_BETWEEN_SERVICES = "the default faults hit only links between services"
@@ -35,6 +35,11 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
 
     if elects and len(system.leader_candidates()) > 1 and "no-failover" in promises:
         reasons["takeover"] = 'the file says promise = "no-failover"'
+    elif elects and len(system.leader_candidates()) > 1:
+        if not failover_peers(experiment):
+            reasons["miss-election"] = "it needs three nodes that elect among themselves"
+        if system.compose:
+            reasons["stall-leader-disk"] = "chaosctl cannot hold the syncs of a container"
     if not elects and system.is_single_service and len(system.node_names()) > 1 and not system.tested_server:
         reasons["takeover"] = "without a `leader` request, chaosctl cannot wait for a new leader"
     if experiment.workload.kind == NO_WORKLOAD:
@@ -88,7 +93,7 @@ def _of_election(system: ServiceSystem, left_out: dict[str, str]) -> dict[str, s
     if system.has_terms and "{data}" not in str(texts):
         why_forgetful = "the nodes get no {data} folder in which to keep their terms"
     if why_forgetful:
-        reasons |= dict.fromkeys(("restart-in-partition", "crash-all", "power-cut"), why_forgetful)
+        reasons |= dict.fromkeys(("restart-in-partition", "miss-election", "crash-all", "power-cut"), why_forgetful)
     return reasons
 
 

@@ -8,6 +8,7 @@ crash forms a *pair* with the fault before it, if both have the same `at` and th
     disk error + crash    The crash comes after writes have met the error, and before a later sync saves them.
     delay + crash         The crash comes after the last writes, and before their replication.
     operator + crash      The crash comes after an administrator's action, and before the next write.
+    takeover + crash      The second crash hits the new leader, and the old one returns from the election it missed.
 
 An action may be the second fault too:
 
@@ -41,7 +42,15 @@ class Step(NamedTuple):
 
     @property
     def holds_syncs(self) -> bool:
-        return isinstance(self.fault, Disk) and self.fault.mode == "slow" and self.second is not None
+        is_slow_disk = isinstance(self.fault, Disk) and self.fault.mode == "slow"
+        return is_slow_disk and (self.second is not None or self.fault.adaptive)
+
+    @property
+    def needs_successor(self) -> bool:
+        """Whether it takes the leader away for so long that another node must take over."""
+        return self.fault.is_failover() or (
+            isinstance(self.fault, Delay) and self.second is not None and self.second.target == "leader"
+        )
 
 
 def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
@@ -66,4 +75,6 @@ def _form_pair(first: FaultTable, second: Crash | Operator) -> bool:
         return False
     if isinstance(first, Partition):
         return not (first.is_failover() or second.is_failover())
+    if isinstance(first, Crash):
+        return first.is_failover() and isinstance(second, Crash) and not second.is_failover()
     return isinstance(second, Crash) and isinstance(first, Delay | Disk | Operator)

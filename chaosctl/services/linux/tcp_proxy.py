@@ -173,6 +173,7 @@ class Forwarder:
 
     async def forward(self, client: Endpoint, server: Endpoint, address: Address) -> None:
         """Connect the server's endpoint to an address, and forward both directions with the faults of their link."""
+        self.run.network.used_links.update((node, server.nodes[0]) for node in client.nodes)
         labels = self.run.labeller.open(client.nodes, server.nodes[0]) if self.run.labeller else None
         requests = Pipe(self._context, client, server, labels, from_client=True)
         responses = Pipe(self._context, server, client, labels, from_client=False)

@@ -1,0 +1,201 @@
+"""Does a healthy majority go on while a fault lasts? `progress` looks for life only after all faults have ended.
+
+    n1 is away   |──────────────────────────────────────|
+    n2 and n3    |──── recovery_timeout ────|  by now they must have a leader
+
+`history/majorities.py` says which nodes are healthy.
+"""
+
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
+from chaosctl.analysis.checks.needs import CompleteRun
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.majorities import FAULT_ONSET_NS, ClusterState
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
+from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE, as_suspected, suspected_on_busy_machine
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
+from chaosctl.faults.wording import name_nodes
+from chaosctl.support.units import NS_PER_S
+
+MIN_ATTEMPTS = 5
+"""Fewer operations without an answer do not show that a store serves nothing."""
+
+MIN_ABSENCE_NS = 2 * NS_PER_S
+"""Any store may stand still for a shorter time, until it notices that a node is away."""
+
+
+class MajorityGoesOn:
+    """While a fault lasts, a healthy majority has a leader within `recovery_timeout`, and a store needs not all nodes.
+
+    A service gets this check if three or more of its nodes know each other, unless it promises `no-failover`. Nodes are
+    healthy if no fault touches them, their links to each other, or another service. A leader that is only slow, stalled
+    or partly cut off demands no takeover.
+
+    A store fails if it serves nothing for `recovery_timeout` whichever node is away. If only one node stops it, as a
+    fixed primary does, it passes, and the report names that single point of failure.
+    """
+
+    rank = Rank.PROGRESS
+    timing = Timing.TRUE_TIMES
+    needs = (CompleteRun(),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if not recording.info.peers:
+            return not_applicable(recording, "This check needs a service with three or more peers that fail over.")
+        if finding := most_severe([*_judge_election(recording), _judge_store(recording)]):
+            return finding
+        why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
+        return passed(why, faults=len(Phases.of(recording).faults))
+
+
+def single_points_of_failure(recording: Recording) -> Iterator[str]:
+    """Yield a sentence for each node or group without which a store has served nothing for `recovery_timeout`."""
+    proven = {each.nodes: each for each in _stopping_absences(recording) if each.is_proven(recording)}
+    for nodes, absence in proven.items():
+        names = name_nodes(sorted(nodes))
+        what = f"{names} is a single point of failure" if len(nodes) == 1 else f"The store cannot lose {names}"
+        yield f"{what}: the others served nothing {absence.phrase}."
+
+
+class _Standstill(NamedTuple):
+    """A time in which a healthy majority did not go on."""
+
+    nodes: frozenset[str]
+    """In an election, that majority. In a store, the nodes that were away."""
+    start_ns: int
+    end_ns: int
+    fault: FaultPeriod
+
+    @property
+    def length_ns(self) -> int:
+        return self.end_ns - self.start_ns
+
+    @property
+    def phrase(self) -> str:
+        return f"for {self.length_ns / NS_PER_S:.1f} s during {self.fault.row.name}"
+
+    def is_proven(self, recording: Recording) -> bool:
+        """Return whether it lasted for `recovery_timeout`, and a busy machine left the nodes most of that time."""
+        timeout_ns = recording.info.recovery_timeout_ns
+        undisturbed_ns = self.length_ns - time_lost_ns(recording, self.start_ns, self.end_ns)
+        return self.length_ns >= timeout_ns and undisturbed_ns >= MIN_ELAPSED_SHARE * timeout_ns
+
+    def evidence(self, text: str) -> Evidence:
+        return Evidence(f"{text} {self.phrase}", time_ns=self.end_ns, faults=(self.fault.row.occurrence,))
+
+
+# Elections.
+
+
+def _judge_election(recording: Recording) -> Iterator[CheckResult]:
+    if not recording.info.peers_elect:
+        return
+    timeout_ns = recording.info.recovery_timeout_ns
+    victories_ns = {term.start_ns for term in terms_of(recording)}
+    for with_starting in (False, True):
+        for each in _times_without_leader(recording, with_starting=with_starting):
+            is_ended_by_leader = each.end_ns in victories_ns
+            if each.length_ns < timeout_ns + POLLING_MARGIN_NS * is_ended_by_leader:
+                continue
+            names = name_nodes(sorted(each.nodes))
+            why = f"{names} were a healthy majority, but had no leader {each.phrase}."
+            finding = violated(f"{why} {longer_recovery_advice(timeout_ns)}", each.evidence(f"{names} had no leader"))
+            if not with_starting:
+                yield finding if each.is_proven(recording) else suspected_on_busy_machine(finding, recording)
+            elif each.nodes & nodes_down_at(recording, each.end_ns - 1) and not is_ended_by_leader:
+                yield as_suspected(finding, "One of them was not `ready` yet, so it may still have been starting.")
+
+
+def _times_without_leader(recording: Recording, *, with_starting: bool) -> Iterator[_Standstill]:
+    """Yield each time under faults in which one majority stayed healthy, and lacked a leader.
+
+    `with_starting` counts a restarted node before it is ready, because many nodes are ready only with a leader.
+    """
+    info, faults, terms = recording.info, Phases.of(recording).faults, terms_of(recording)
+    repeated = {event.fault for event in events_of(recording, StepRepeated)}
+    downtimes = [
+        (node, each.died_ns, each.started_ns if with_starting else each.ready_ns)
+        for node, of_node in downtimes_of(recording).items()
+        for each in of_node
+    ]
+    spans = [(fault.start_ns, fault.end_ns) for fault in faults] + [(term.start_ns, term.end_ns) for term in terms]
+    spans += [(died_ns, back_ns) for _, died_ns, back_ns in downtimes]
+
+    current = None
+    for start_ns, end_ns in pairwise(sorted({time_ns for span in spans for time_ns in span})):
+        active = [fault for fault in faults if fault.start_ns <= start_ns < fault.end_ns]
+        begun = [term for term in terms if term.start_ns <= start_ns]
+        if not (active and begun) or any(fault.row.name in repeated for fault in active):
+            continue
+        ended = [fault.row for fault in faults if fault.end_ns <= start_ns]
+        down = {node for node, died_ns, back_ns in downtimes if died_ns <= start_ns < back_ns}
+        state = ClusterState(info.nodes, info.peers, [fault.row for fault in active], ended, down)
+        leaders, last_leader = {term.node for term in begun if start_ns < term.end_ns}, begun[-1].node
+
+        if (
+            current
+            and current.end_ns == start_ns
+            and (same := state.without_leader(leaders, last_leader, current.nodes))
+        ):
+            current = current._replace(nodes=same, end_ns=end_ns)
+        elif nodes := state.without_leader(leaders, last_leader, info.peers):
+            if current:
+                yield current
+            current = _Standstill(nodes, start_ns, end_ns, active[-1])
+    if current:
+        yield current
+
+
+# Stores.
+
+
+def _judge_store(recording: Recording) -> CheckResult | None:
+    """Demand proof for every node: a fixed primary may wait a few seconds for a lost standby, and then go on."""
+    info = recording.info
+    absences = sorted(_stopping_absences(recording), key=lambda each: (each.is_proven(recording), each.length_ns))
+    longest = {node: absence for absence in absences for node in absence.nodes}
+    if len(longest) < len(info.peers):
+        return None
+    cited = [each for each in sorted(absences, key=lambda each: each.start_ns) if each in longest.values()]
+    finding = violated(
+        f"Whichever node was away, the others served nothing: {', '.join(each.phrase for each in cited)}.",
+        *(each.evidence(f"nothing was served without {name_nodes(sorted(each.nodes))}") for each in cited),
+    )
+    if any(each.length_ns < info.recovery_timeout_ns for each in cited):
+        timeout_s = info.recovery_timeout_ns / NS_PER_S
+        return as_suspected(finding, f"To see whether they go on, let each outlast recovery_timeout ({timeout_s:g} s).")
+    is_proven = all(each.is_proven(recording) for each in cited)
+    return finding if is_proven else suspected_on_busy_machine(finding, recording)
+
+
+def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
+    """Yield each fault that alone took a minority away, if clients asked the other nodes and got no answer."""
+    info = recording.info
+    faults = Phases.of(recording).faults if info.peers else ()
+    for fault in faults:
+        start_ns, end_ns = fault.start_ns, fault.end_ns
+        is_alone = sum(each.start_ns < end_ns and start_ns < each.end_ns for each in faults) == 1
+        if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS:
+            continue
+        ended = [each.row for each in faults if each.end_ns <= start_ns]
+        down = nodes_down_at(recording, start_ns + FAULT_ONSET_NS)
+        away = ClusterState(info.nodes, info.peers, [fault.row], ended, down).absent_minority()
+        others = set(info.peers) - away
+        sent = (call for call in calls_of(recording) if start_ns + FAULT_ONSET_NS <= call.invoked.time < end_ns)
+        attempts = [call for call in sent if call.nodes & others and call.error != NOT_SENT]
+        has_served = any(call.is_answered and call.node in others and call.ended_ns <= end_ns for call in attempts)
+        if away and len(attempts) >= MIN_ATTEMPTS and not has_served:
+            asked_until_ns = min(end_ns, max(call.ended_ns for call in attempts))
+            yield _Standstill(away, start_ns, asked_until_ns, fault)

@@ -1,0 +1,104 @@
+"""Which peers of a service do the faults of one moment leave as a healthy majority?
+
+Peers are *healthy* if no fault touches them, their links to each other, or what they depend on. chaosctl cannot see
+what they depend on, so it assumes that they need every other service.
+
+A node outside that majority is *away* if it is stopped, or if no path connects it with the majority in either
+direction. Otherwise it is half alive, and the others may rightly go on trusting it.
+
+The runner asks this to hold a step, and the check `majority-goes-on` to judge it, so the two agree.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from itertools import product
+
+from chaosctl.faults.command import Command
+from chaosctl.faults.link_faults import LinkFault
+from chaosctl.faults.node_faults import Crash, NodeFault, Operator
+from chaosctl.faults.row import FaultRow
+from chaosctl.node.pattern import majority
+from chaosctl.support.units import NS_PER_MS
+
+FAULT_ONSET_NS = 500 * NS_PER_MS
+"""An operation that is sent this soon after the start of a fault may have slipped through before it."""
+
+
+class ClusterState:
+    """The `peers` among all `nodes`, while some faults are `active`, others have `ended`, and some nodes are `down`."""
+
+    def __init__(
+        self,
+        nodes: Sequence[str],
+        peers: Sequence[str],
+        active: Collection[FaultRow],
+        ended: Iterable[FaultRow],
+        down: Collection[str],
+    ) -> None:
+        self._nodes, self._peers = nodes, peers
+        self._dependencies = set(nodes).difference(peers)
+        self._stopped = {
+            *down,
+            *(node for row in active if row.fault.stops_node_as == "paused" for node in row.targets),
+        }
+        self._cuts = {(source, dest) for row in active for source, dest in row.cuts}
+        self._disturbed_links = set(map(frozenset, self._cuts))
+        self._touched = set(self._stopped)
+        for row in (*active, *filter(_may_outlast_its_end, ended)):
+            if isinstance(row.fault, LinkFault):
+                self._disturbed_links.update(map(frozenset, _links_of(row, nodes)))
+            elif not row.fault.cuts_links:  # A fault of the user's own making may touch anything.
+                has_known_reach = isinstance(row.fault, NodeFault | Command) and row.targets
+                self._touched.update(row.targets if has_known_reach else nodes)
+
+    def without_leader(self, leaders: Collection[str], last_leader: str, among: Collection[str]) -> frozenset[str]:
+        """Return a healthy majority `among` these peers that lacks a leader. It is empty if there is none."""
+        healthy = self._healthy_majority(among, preferred=last_leader)
+        present = self._connected_with(healthy)
+        is_leader_half_alive = last_leader in present - self._healthy_majority(self._peers, preferred=last_leader)
+        may_hold_lock = leaders and self._dependencies  # A lock in another service need not expire.
+        return frozenset() if is_leader_half_alive or may_hold_lock or present.intersection(leaders) else healthy
+
+    def absent_minority(self) -> frozenset[str]:
+        """Return the peers that are away, if all the others are a healthy majority. Otherwise it is empty."""
+        healthy = self._healthy_majority(self._peers)
+        others = frozenset(self._peers) - healthy
+        return others if healthy and others.isdisjoint(self._connected_with(healthy)) else frozenset()
+
+    def _healthy_majority(self, among: Collection[str], preferred: str = "") -> frozenset[str]:
+        """Grow a group from each node in turn. In a maze of cuts that may miss a majority, but it invents none."""
+        if not all(self._can_join(node, self._dependencies) for node in self._dependencies):
+            return frozenset()
+        candidates = sorted(among, key=lambda node: (sum(node in link for link in self._disturbed_links), node))
+        for first in sorted(candidates, key=lambda node: node != preferred):
+            group: set[str] = set()
+            for node in (first, *candidates):
+                if self._can_join(node, group | self._dependencies):
+                    group.add(node)
+            if len(group) >= majority(len(self._peers)):
+                return frozenset(group)
+        return frozenset()
+
+    def _can_join(self, node: str, group: set[str]) -> bool:
+        links = (frozenset((node, other)) for other in group - {node})
+        return node not in self._touched and self._disturbed_links.isdisjoint(links)
+
+    def _connected_with(self, group: frozenset[str]) -> set[str]:
+        found = list(group)
+        for node in found:  # The list grows.
+            others = set(self._nodes).difference(found, self._stopped)
+            found += [other for other in others if not {(node, other), (other, node)} <= self._cuts]
+        return set(found)
+
+
+def _may_outlast_its_end(row: FaultRow) -> bool:
+    """Return whether its targets may be unfit for good: they have lost synced data, or the user has changed them."""
+    fault = row.fault
+    if isinstance(fault, Crash):
+        return bool(fault.damage) or fault.disk == "wipe"
+    return (isinstance(fault, Operator) and not fault.adaptive) or (isinstance(fault, Command) and not fault.end)
+
+
+def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, ...]]:
+    """Return the links that a fault of messages may affect. An end that is no plain list of nodes counts as all."""
+    ends = (row.targets, []) if row.fault.target else (row.sources, row.dests)
+    return product(*(end if end and set(end) <= set(nodes) else nodes for end in ends))
