@@ -158,7 +158,7 @@ class FaultTable(Table):
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them."""
     adaptive: bool = False
     """Fits a step of a `stepwise` run to the system, as in the default plan. The step waits for a single leader, a
-    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault also
+    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault
     goes on while a healthy majority has no leader or serves nothing. A step is skipped if its links were idle even in a
     takeover. If it stops a majority of the nodes, its downtime is reported apart."""
 

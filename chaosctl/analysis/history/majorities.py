@@ -1,4 +1,4 @@
-"""Which peers of a service do the faults of one moment leave as a healthy majority?
+"""Finds the peers of a service that the faults of one moment leave as a healthy majority.
 
 Peers are *healthy* if no fault touches them, their links to each other, or what they depend on. chaosctl cannot see
 what they depend on, so it assumes that they need every other service.

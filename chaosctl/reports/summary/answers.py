@@ -98,7 +98,12 @@ def downtime_row(run: StoredRun) -> Row:
     if measured := threshold_on(run, "downtime") or overall_value(run, "downtime"):
         row = row_of(run, "downtime", measured, list(downtime_notes(run.recording)))
         return row._replace(value=printable(", ".join(downtime_phrases(run.recording, row.value))))
-    if takeover := overall_value(run, "takeover-time"):
+    takeover = overall_value(run, "takeover-time")
+    checks = run.verdict.checks.values() if run.verdict else ()
+    leaderless_s = max((check.counts.get("leaderless_ms", 0) / 1000 for check in checks), default=0)
+    if leaderless_s > ((takeover and takeover.value) or 0):  # The metric covers only some faults of a plan.
+        return Row("downtime", f"at least {leaderless_s:.1f} s without a leader")
+    if takeover:
         row = row_of(run, "takeover-time", takeover)
         return row._replace(name="downtime", value=f"{row.value} until the takeover by a new leader")
     why = "a script asks too rarely" if info.is_scripted else "there was no load"

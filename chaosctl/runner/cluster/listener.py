@@ -179,6 +179,8 @@ class NodeListener:
             case SyncReport():
                 self._on_sync(node, report)
             case DelayedSyncReport():
+                member = self._members.by_name[node]
+                member.has_had_disk_error |= member.disk_fault == "active"
                 self._schedule.saw_disk_effect(node)
             case DiskErrorReport():
                 self._members.by_name[node].has_had_disk_error = True

@@ -15,7 +15,7 @@ from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.history.event_types.runner import StepRepeated
+from chaosctl.analysis.history.event_types.runner import PastNetwork, StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.majorities import FAULT_ONSET_NS, ClusterState
@@ -27,7 +27,7 @@ from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE, as_suspected, 
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
 from chaosctl.faults.wording import name_nodes
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MIN_ATTEMPTS = 5
 """Fewer operations without an answer do not show that a store serves nothing."""
@@ -55,7 +55,8 @@ class MajorityGoesOn:
         if not recording.info.peers:
             return not_applicable(recording, "This check needs a service with three or more peers that fail over.")
         if finding := most_severe([*_judge_election(recording), _judge_store(recording)]):
-            return finding
+            is_unsure = events_of(recording, PastNetwork)
+            return as_suspected(finding, "But the faults may have hit other links too.") if is_unsure else finding
         why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
         return passed(why, faults=len(Phases.of(recording).faults))
 
@@ -111,7 +112,11 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
                 continue
             names = name_nodes(sorted(each.nodes))
             why = f"{names} were a healthy majority, but had no leader {each.phrase}."
-            finding = violated(f"{why} {longer_recovery_advice(timeout_ns)}", each.evidence(f"{names} had no leader"))
+            finding = violated(
+                f"{why} {longer_recovery_advice(timeout_ns)}",
+                each.evidence(f"{names} had no leader"),
+                leaderless_ms=each.length_ns // NS_PER_MS,
+            )
             if not with_starting:
                 yield finding if each.is_proven(recording) else suspected_on_busy_machine(finding, recording)
             elif each.nodes & nodes_down_at(recording, each.end_ns - 1) and not is_ended_by_leader:
