@@ -41,11 +41,11 @@ class ClusterState:
             *(node for row in active if row.fault.stops_node_as == "paused" for node in row.targets),
         }
         self._cuts = {(source, dest) for row in active for source, dest in row.cuts}
-        self._disturbed_links = set(map(frozenset, self._cuts))
+        self._disturbed_links = set(self._cuts)
         self._touched = set(self._stopped)
         for row in (*active, *filter(_may_outlast_its_end, ended)):
             if isinstance(row.fault, LinkFault):
-                self._disturbed_links.update(map(frozenset, _links_of(row, nodes)))
+                self._disturbed_links.update(_links_of(row, nodes))
             elif not row.fault.cuts_links:  # A fault of the user's own making may touch anything.
                 has_known_reach = isinstance(row.fault, NodeFault | Command) and row.targets
                 self._touched.update(row.targets if has_known_reach else nodes)
@@ -56,7 +56,13 @@ class ClusterState:
         present = self._connected_with(healthy)
         is_leader_half_alive = last_leader in present - self._healthy_majority(self._peers, preferred=last_leader)
         may_hold_lock = leaders and self._dependencies  # A lock in another service need not expire.
-        return frozenset() if is_leader_half_alive or may_hold_lock or present.intersection(leaders) else healthy
+        # A node that is heard, but hears no leader, deposes each one. Textbook Raft allows that (Ongaro, section 9.6).
+        has_deaf_node = any(
+            (node, other) in self._disturbed_links and (other, node) not in self._cuts
+            for node, other in product(healthy, present - healthy)
+        )
+        need_not_elect = is_leader_half_alive or may_hold_lock or has_deaf_node
+        return frozenset() if need_not_elect or present.intersection(leaders) else healthy
 
     def absent_minority(self) -> frozenset[str]:
         """Return the peers that are away, if all the others are a healthy majority. Otherwise it is empty."""
@@ -79,7 +85,7 @@ class ClusterState:
         return frozenset()
 
     def _can_join(self, node: str, group: set[str]) -> bool:
-        links = (frozenset((node, other)) for other in group - {node})
+        links = (link for other in group - {node} for link in ((node, other), (other, node)))
         return node not in self._touched and self._disturbed_links.isdisjoint(links)
 
     def _connected_with(self, group: frozenset[str]) -> set[str]:
@@ -98,7 +104,8 @@ def _may_outlast_its_end(row: FaultRow) -> bool:
     return (isinstance(fault, Operator) and not fault.adaptive) or (isinstance(fault, Command) and not fault.end)
 
 
-def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, ...]]:
+def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, str]]:
     """Return the links that a fault of messages may affect. An end that is no plain list of nodes counts as all."""
     ends = (row.targets, []) if row.fault.target else (row.sources, row.dests)
-    return product(*(end if end and set(end) <= set(nodes) else nodes for end in ends))
+    sources, dests = (end if end and set(end) <= set(nodes) else nodes for end in ends)
+    return [*product(sources, dests), *(product(dests, sources) if row.fault.target else ())]

@@ -133,6 +133,10 @@ class Pipe:
         if self._is_partitioned():
             await self._context.sleep(RETRANSMIT_NS)
             has_waited = self._sender.is_open()
+        while has_waited and self._is_partitioned():
+            if not self._sender.is_open():  # A long partition would pile up thousands of these, and slow the proxy.
+                raise ConnectionResetError
+            await self._context.sleep(RETRANSMIT_NS)
         await self._wait_for_arrival(_Flag.SYN, await self._send_into_network(_Flag.SYN))
         if has_waited and not self._sender.is_open():
             raise ConnectionResetError

@@ -9,6 +9,8 @@ BUG plants one of these:
     never-syncs           No write is synced.
     answers-before-copy   A write is acknowledged, and copied right afterwards.
     counts-who-it-hears   A node leads if it backs itself and hears a majority, as in Elasticsearch's issue 2488.
+    returns-mute          A node that has restarted backs nobody, until it hears all others.
+    exits-at-stall        No bug: a node syncs all the time, and exits if that hangs.
     slow                  No bug: a node counts as heard for 2 s.
 """
 
@@ -26,6 +28,7 @@ NAME, LISTEN, PEER_LIST, DATA_FOLDER, BUG = sys.argv[1:]
 PEERS = PEER_LIST.split(",") if PEER_LIST else []
 HEARD_FOR_S = 2 if BUG == "slow" else 1
 
+has_restarted = Path(DATA_FOLDER, "log").exists()
 log = Path(DATA_FOLDER, "log").open("a+")  # noqa: SIM115 - it stays open.
 log.seek(0)
 values = dict(line.split() for line in log if line.endswith("\n"))
@@ -39,6 +42,8 @@ heard = {}
 def status():
     fresh = [answer for asked_s, answer in list(heard.values()) if time.monotonic() - asked_s < HEARD_FOR_S]
     backs = min([NAME, *(answer["name"] for answer in fresh)])
+    if BUG == "returns-mute" and has_restarted and len(heard) < len(PEERS):
+        backs = ""
     votes = 1 + sum(BUG == "counts-who-it-hears" or answer["backs"] == NAME for answer in fresh)
     return {"name": NAME, "backs": backs, "leads": backs == NAME and 2 * votes > len(PEERS) + 1}
 
@@ -54,6 +59,15 @@ def listen_to(peer):
 def sync():
     if BUG != "never-syncs":
         os.fsync(log)
+
+
+def watch_disk():
+    while True:
+        watchdog = threading.Timer(2, os._exit, [1])
+        watchdog.start()
+        sync()
+        watchdog.cancel()
+        time.sleep(0.1)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -94,6 +108,8 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body.encode())
 
 
+if BUG == "exits-at-stall":
+    threading.Thread(target=watch_disk, daemon=True).start()
 for address in PEERS:
     threading.Thread(target=listen_to, args=[address], daemon=True).start()
 host, port = LISTEN.split(":")

@@ -89,7 +89,7 @@ def run_lock_holders(tmp_path):
     [
         ('system.service.leader.answer=""', {"election-safety", "terms-grow"}),
         ("expect.promise=stale-leader", {"leader-steps-down"}),
-        ("expect.promise=no-failover", {"leader-replaced"}),
+        ("expect.promise=no-failover", {"leader-replaced", "majority-goes-on"}),
     ],
 )
 def test_a_file_that_promises_less_loses_only_those_checks(override, lost):

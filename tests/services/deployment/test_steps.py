@@ -14,7 +14,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
-from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
@@ -155,6 +155,46 @@ def test_one_renamed_step_of_a_saved_plan_does_what_it_did_there(bug, name, link
         assert fails_given_time("leader-steps-down", finished.recording)
 
 
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "bug",
+    [pytest.param("returns-mute", marks=pytest.mark.conformance), pytest.param("none", marks=pytest.mark.thorough)],
+)
+def test_a_node_that_has_missed_an_election_must_help_with_the_next(bug):
+    finished = run_steps(ELECTION, bug, ["crash-next-leader"], "recovery_timeout=8s")
+    first, second, *_ = Phases.of(finished.recording).faults
+    assert first.row.targets != second.row.targets
+    assert second.start_ns <= first.end_ns < second.end_ns
+    assert fails_given_time("majority-goes-on", finished.recording) == (bug != "none")
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize("bug", ["exits-at-stall", "none"])
+def test_a_stalled_leader_may_exit_or_lead_on(bug):
+    finished = run_steps(ELECTION, bug, ["pause-leader", "stall-leader-disk"])
+    assert ends_as(finished.verdict, "pass"), finished.verdict.why
+    assert ("stall-leader-disk" in notes_of(finished)) == (bug == "none" or not can_filter())
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_only_links_that_were_idle_in_a_takeover_are_skipped():
+    Path("idle.toml").write_text(f"""duration = "45s"
+[system.services.idle]
+start = ["{sys.executable}", "-m", "http.server", "--bind=127.0.0.1", "{{port:81}}"]
+[system.services.voter]
+start = ["{sys.executable}", "{PROGRAM}", "{{name}}", "{{listen:80}}", "{{peers:80}}", "{{data}}", "{{idle:81}}"]
+ready = "http://{{listen:80}}/"
+replicas = 3
+{ELECTION}""")
+    idle_plan = load_plan(Path("idle.toml"), seed=1, overrides=(), simulate=False)
+    recording = run_one(idle_plan, Path("results"), simulate=False).recording
+    tried = {row.name for row in recording.faults}
+    assert "cut-leader-link-1" in tried
+    assert "flaky-to-idle" in not_tried(recording).keys() - tried
+
+
 @pytest.mark.parametrize("keys", [STORE, ELECTION, STORE + ELECTION])
 def test_a_saved_plan_loads_as_the_same_experiment(keys):
     experiment = plan(keys, "none").experiment
@@ -189,6 +229,9 @@ def test_each_kind_of_fault_is_tried_or_listed():
         (STORE + ELECTION, "system.nodes=5", {"cut-leader-link-4", "crash-leader-unheard"}, {"crash-n1-unheard"}),
         (STORE + ELECTION, "system.nodes=2", {"cut-all-to-leader"}, {"cut-leader-link-1"}),
         (STORE + ELECTION, "expect.promise=no-failover", {"cut-n1-and-n2"}, {"isolate-leader"}),
+        (STORE, "expect.promise=no-failover", {"isolate-n1"}, {"stall-leader-disk"}),
+        (STORE + ELECTION, "system.nodes=3", {"stall-leader-disk", "miss-election", "crash-next-leader"}, set()),
+        (ELECTION, "system.nodes=2", {"stall-leader-disk"}, {"miss-election", "crash-next-leader"}),
         (ELECTION, "system.nodes=3", {"cut-leader-link-2", "restart-follower"}, {"cut-leader-link-3", "hold-syncs"}),
     ],
 )

@@ -46,6 +46,8 @@ ELECTIONS = {
     "a leader that needs every follower": (election(RESIGNED, cut("n3")), "fail"),
     "a leader with one follower": (election("", cut("n1", ["n2"])), "pass"),
     "a deaf leader": (election(RESIGNED, {"cuts": [["n2", "n1"], ["n3", "n1"]]}), "pass"),
+    "a deaf follower": (election(RESIGNED, {"cuts": [["n1", "n3"], ["n2", "n3"]]}), "pass"),
+    "a mute follower": (election(RESIGNED, {"cuts": [["n3", "n1"], ["n3", "n2"]]}), "fail"),
     "a stalled leader": (election(RESIGNED, at("n1", "disk", mode="slow", sync="1h")), "pass"),
     "a slow leader": (election(RESIGNED, at("n1", "delay", target="n1")), "pass"),
     "a cut within the majority": (election(KILLED, CRASH, cut("n2", ["n3"])), "pass"),
@@ -64,7 +66,7 @@ ELECTIONS = {
     "a slow start": (election(f"{KILLED}; !n2 killed; !n2 started; @6000 !n2 ready", CRASH), "pass"),
     "a node that is never ready": (election(f"{KILLED}; !n2 killed; !n2 started", CRASH), "unknown"),
     "a busy machine": (election(f"{KILLED}; {BUSY}", CRASH), "unknown"),
-    "faults that hit other links": (election(f"{KILLED}; !n2 past_network", CRASH), "unknown"),
+    "faults that hit other links": (election(f"{KILLED}; !n2 past-network", CRASH), "unknown"),
     "a step that was repeated": (election(f"{KILLED}; @9500 !n1 step_repeated fault=split", CRASH), "pass"),
     "a primary that others replace": (election(KILLED, CRASH, peers_elect=False), "pass"),
 }
