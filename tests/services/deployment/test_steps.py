@@ -245,3 +245,16 @@ def test_the_plan_fits_the_cluster_and_its_promises(keys, override, present, abs
 def test_a_hold_before_a_crash_does_not_slow_every_write(stepwise, hooks_writes):
     experiment = plan(STORE, "none").experiment.model_copy(update={"stepwise": stepwise})
     assert experiment.has_lasting_disk_fault == hooks_writes
+
+
+@pytest.mark.parametrize("address", ["{peers:80}", "{self:80}"])
+def test_a_pair_with_a_witness_gets_faults_between_its_replicas_and_a_power_cut(address):
+    Path("pair.toml").write_text(f"""[system.services.witness]
+start = ["python3", "-c", "pass", "{{listen:81}}"]
+[system.services.db]
+start = ["python3", "-c", "pass", "{{listen:80}}", "{address}", "{{witness:81}}", "{{data}}"]
+ready = "http://{{listen:80}}/"
+replicas = 2
+{STORE}""")
+    faults = load_plan(Path("pair.toml"), seed=1, overrides=(), simulate=False).experiment.faults
+    assert {"cut-db-1-and-db-2", "delay-from-db-1", "isolate-db-1", "power-cut"} <= {fault.name for fault in faults}

@@ -142,3 +142,8 @@ def test_a_duration_that_stretches_the_default_plan_stretches_the_steps():
         return min(fault.duration.low for fault in drawn_faults(STORE, *overrides) if isinstance(fault, Partition))
 
     assert shortest_partition_s("duration=10m") > 5 * shortest_partition_s()
+
+
+def test_a_stalled_leader_and_a_missed_election_are_drawn():
+    names = {fault.name.rpartition("-")[0] for fault in drawn_faults(ELECTION)}
+    assert {"stall-leader-disk", "miss-election", "crash-next-leader"} <= names

@@ -63,8 +63,9 @@ class MajorityGoesOn:
 
 def single_points_of_failure(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each node or group without which a store has served nothing for `recovery_timeout`."""
-    proven = {each.nodes: each for each in _stopping_absences(recording) if each.is_proven(recording)}
-    for nodes, absence in proven.items():
+    timeout_ns = recording.info.recovery_timeout_ns
+    lasting = {each.nodes: each for each in _stopping_absences(recording) if each.length_ns >= timeout_ns}
+    for nodes, absence in lasting.items():
         names = name_nodes(sorted(nodes))
         what = f"{names} is a single point of failure" if len(nodes) == 1 else f"The store cannot lose {names}"
         yield f"{what}: the others served nothing {absence.phrase}."
