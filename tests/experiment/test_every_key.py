@@ -286,6 +286,7 @@ ONLY_FOR_PROGRAMS = [
     *effects("faults[0].until=takeover", "faults[0].until=one-leader", "faults[0].adaptive=true", given=(SPLIT,)),
     *of_fault('kind = "partition", shape = "link", from = "leader", to = "follower"', "follower=2"),
     *of_fault('kind = "delay", amount = "1s", duration = "500ms"', "until=one-leader"),
+    *of_fault('kind = "disk", mode = "full", target = "n1", duration = "500ms"', "until=one-leader"),
     *of_fault('kind = "loss", when.message = "read"', "when.with_id=true"),
     *of_fault('kind = "reset"', "probability=0.5", "burst=2"),
     *of_fault('kind = "status"', "status=500"),
