@@ -118,9 +118,10 @@ def run(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            if (plans[0].subject.has_default_plan or plans[0].experiment.system.broken) and not is_list:
-                options = ["--time", SUGGESTED_TIME, *(word for each in overrides for word in ("--set", each))]
-                printer.longer_command = run_command(names[0], *mask(options), results=results, command="explore")
+            options = ["--time", SUGGESTED_TIME, *(word for each in overrides for word in ("--set", each))]
+            printer.longer_command = (
+                "" if is_list else run_command(names[0], *mask(options), results=results, command="explore")
+            )
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(names, overrides) if baseline else {}
         if save_baseline:

@@ -58,7 +58,7 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         raise BadInput(f"{experiment.name}: {problem}")
     if experiment.workload.script:
         raise BadInput(f"{experiment.name}: `explore` needs a load that goes on. Remove workload.script.")
-    if not plan.subject.has_default_plan:
+    if not _has_default_plan(experiment):
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
 
     state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
@@ -174,6 +174,12 @@ def is_promise(threshold: Threshold) -> bool:
     Any other one describes the faults of the file, so a correct system may miss it with more or longer ones.
     """
     return threshold.metric == "dual-leader-time" and threshold.max == 0 and threshold.side is None
+
+
+def _has_default_plan(experiment: ServiceExperiment) -> bool:
+    """Return whether the file's faults are the default ones for its `duration`, so that they need no replacing."""
+    planned = default_plan(experiment, elects=tests_election(experiment, catalogue())).faults
+    return bool(planned) and [*map(as_written, planned)] == [*map(as_written, experiment.faults)]
 
 
 def _whole_default_plan(plan: Plan) -> DefaultPlan:

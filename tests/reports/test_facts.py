@@ -23,7 +23,7 @@ from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import EXPERIMENTS, HERE, plan_of, quick_first, text_of
-from tests.reports.test_story import PASS, REFUSED, add_workload
+from tests.reports.test_summary import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
 
 SERVERS = {

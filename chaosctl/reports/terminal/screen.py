@@ -33,10 +33,11 @@ MIN_DIAGRAM_ROWS = 13
 
 
 def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
-    """Print the first screen. After a pass, it suggests the `longer_command`."""
+    """Print the first screen. If a default plan or a broken variant has passed, it suggests the `longer_command`."""
     summary, symbols = summary_of(run), symbols_for(console.encoding)
     width = min(console.width, parts.MAX_TEXT_WIDTH)
     is_pass = summary.verdict == "pass"
+    may_hide_bug = run.experiment.system.broken or any(row.fault.adaptive for row in run.recording.faults)
 
     problems = problem_lines(run)
     if len(problems) > MAX_PROBLEMS:
@@ -44,7 +45,7 @@ def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
     top = [*parts.opening(summary, symbols, width), *(parts.paragraph_of(each, width, sign="!") for each in problems)]
     commands = {
         "Reproduce": summary.reproduce_command,
-        "More faults": longer_command * is_pass,
+        "More faults": longer_command if is_pass and may_hide_bug else "",
         "Next": summary.next_command(),
     }
     bottom = [*(parts.paragraph_of(each, width) for each in summary.brief_limits), *parts.command_lines(commands)]

@@ -15,7 +15,7 @@ from chaosctl.runner.catalogue import catalogue as cached_catalogue
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.subjects import SUBJECTS, SubjectKind
+from chaosctl.runner.subjects import SUBJECTS, SubjectEntry
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 
@@ -79,7 +79,7 @@ class SnippetSubject(Subject):
 
 def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(monkeypatch, tmp_path):
     monkeypatch.setitem(
-        SUBJECTS, "snippet", SubjectKind(("system.snippet",), f"{__name__}:SnippetScope", f"{__name__}:SnippetSubject")
+        SUBJECTS, "snippet", SubjectEntry(("system.snippet",), f"{__name__}:SnippetScope", f"{__name__}:SnippetSubject")
     )
     catalogue = cached_catalogue.__wrapped__
     with pytest.raises(BadInput, match=r"system\.snippet: never answers"):

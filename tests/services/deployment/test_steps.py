@@ -201,7 +201,6 @@ def test_a_saved_plan_loads_as_the_same_experiment(keys):
     Path("saved.toml").write_text(dump(experiment))
     saved = load_plan(Path("saved.toml"), seed=1, overrides=(), simulate=False)
     assert saved.experiment == experiment
-    assert saved.subject.has_default_plan
 
 
 @pytest.mark.processes
