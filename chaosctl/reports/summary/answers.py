@@ -83,13 +83,9 @@ def consistency_row(run: StoredRun) -> Row:
     if result is Verdict.FAIL and not harms:
         phrases.insert(0, f"{next(name for name in failed_checks(run) if name in of_safety)} violated")
 
-    passed_count, failed_count = (sum(check.result == word for check in checks.values()) for word in ("pass", "fail"))
-    total = count_text(len(checks), "check")
-    if failed_count:
-        note = f"{failed_count} of {total} failed"
-    else:
-        note = f"{total} passed" if passed_count == len(checks) else f"{passed_count} of {total} passed"
-    note += ", which allow that" if harms and result is Verdict.PASS and not failed_count else ""
+    note = _tally([check.result for check in checks.values()])
+    if harms and result is Verdict.PASS and not failed_checks(run):
+        note += ", which allow that"
     value = ", ".join([*phrases, *leaders]) or ("no violation" if of_safety else "not checked")
     return Row("consistency", printable(value), note if checks else "", "" if result is Verdict.PASS else result)
 
@@ -111,7 +107,13 @@ def downtime_row(run: StoredRun) -> Row:
     if takeover and not info.is_scripted:
         row = row_of(run, "takeover-time", takeover)
         return row._replace(name="downtime", value=f"{row.value} until the takeover by a new leader")
-    why = "a script asks too rarely" if info.is_scripted else "there was no load"
+    why = (
+        "a script asks too rarely"
+        if info.is_scripted
+        else "there was no load"
+        if info.has_clients
+        else "no fault has ended a leader's term"
+    )
     return Row("downtime", "not measured", why if run.metrics else "")
 
 
@@ -145,6 +147,13 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
         inf if missed.max is None else missed.max
     )
     return faults if was_met and len(faults) == 1 else ()
+
+
+def _tally(results: list[Verdict]) -> str:
+    total = count_text(len(results), "check")
+    if Verdict.FAIL in results:
+        return f"{results.count(Verdict.FAIL)} of {total} failed"
+    return f"{results.count(Verdict.PASS)} of {total} passed" if Verdict.UNKNOWN in results else f"{total} passed"
 
 
 def _checked(run: StoredRun, harms: dict[str, tuple[str, ...]]) -> Iterator[tuple[str, bool]]:
