@@ -136,7 +136,8 @@ ONE_PROPOSAL = ('system={ pattern = "paxos", nodes = 1 }', "workload={}", "verif
 DAMAGE = 'kind = "operator", target = "n1", at = "900ms", command = "damage", arguments.kind = "missing"'
 
 EFFECTS = [
-    *effects("name=other", "description=Why?", 'highlight=["throughput"]', observe=report),
+    *effects("name=other", 'highlight=["throughput"]', observe=report),
+    *effects("description=Why?", observe=output_of("run", "--simulate", "--all")),
     *effects("duration=2s", "grace=1s", "settle=1s", "seed=2"),
     *effects("recovery_timeout=1s", given=("network.loss=1.0",)),
     *effects("code_folder=code", given=('expect.checks=["mine.py"]',), observe=own_check),

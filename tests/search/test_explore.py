@@ -193,7 +193,7 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
     [failure] = document["groups"]
     repeated = chaosctl(f"run --simulate --json {failure['file']}")
     assert repeated.exit_code == 1
-    assert json.dumps(failure["why"]) in repeated.stdout
+    assert json.loads(repeated.stdout)["why"].startswith(failure["why"])
 
 
 @pytest.mark.thorough

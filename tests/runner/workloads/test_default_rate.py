@@ -85,4 +85,4 @@ def test_fault_that_slows_answers_is_no_overload(simulate, fault):
 def test_first_screen_names_the_default_rate(tmp_path):
     (tmp_path / "plain.toml").write_text(PATTERN)
     output = CliRunner().invoke(app, ["run", "--simulate", "plain.toml"]).output
-    assert "the default workload.rate of 100/s" in " ".join(output.split())
+    assert "default rate 100/s" in " ".join(output.split())

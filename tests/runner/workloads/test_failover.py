@@ -170,5 +170,5 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
 )
 def test_reports_say_which_clients_ran(program, tmp_path, arguments, words):
     (tmp_path / "raft.toml").write_text(RAFT.replace('"6s"', '"500ms"'))
-    for command in (["run", "--simulate"], ["sweep", "--seeds", "1"]):
+    for command in (["run", "--simulate", "--all"], ["sweep", "--seeds", "1"]):
         assert words in " ".join(program.run(*command, "raft.toml", *arguments).stdout.split())

@@ -82,7 +82,7 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
         "Some nodes could not serve: n3 refused 88 of 88 operations, n2 44 of 44."
         " Clients moved 88 operations to another node."
     )
-    for command in (["run", "--simulate", "keeper.toml"], ["report", "keeper"]):
+    for command in (["run", "--simulate", "--all", "keeper.toml"], ["report", "keeper"]):
         assert note in " ".join(program.run(*command).stdout.split())
 
 
