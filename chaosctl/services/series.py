@@ -76,8 +76,8 @@ class _Series:
     first_plan: Plan
     state: Sweep
     display: Display
-    _left_out: dict[str, str] = field(default_factory=dict)
-    """Why a drawn run has left out a name or kind of fault."""
+    _left_out: set[str] = field(default_factory=set)
+    """The names and kinds of fault that a drawn run has left out."""
     _tried: set[str] = field(default_factory=set)
     _overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
@@ -103,7 +103,7 @@ class _Series:
         """Yield what the drawn runs have not tried or not checked."""
         if all(result.seed == self.first_plan.seed for result in self.state.results):
             yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
-        if untried := [f"{name} ({why})" for name, why in self._left_out.items() if name not in self._tried]:
+        if untried := sorted(self._left_out - self._tried):
             yield f"Not tried in random steps: {', '.join(untried)}."
         if dropped := {each.metric for each in self.state.experiment.expect.thresholds if not is_promise(each)}:
             yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
@@ -140,7 +140,7 @@ class _Series:
         steps = steps_of(run.plan.experiment.faults)
         names = {fault.name for step in steps for fault in step.faults}
         skipped = {event.fault: event.why for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
-        self._left_out |= {_without_number(name) if name in names else name: why for name, why in skipped.items()}
+        self._left_out |= {_without_number(name) if name in names else name for name in skipped}
         untested = skipped | ineffective_faults(run.recording)
         for number in {event.number for event in events_of(run.recording, StepEnded)}:
             faults = [fault for fault in steps[number - 1].faults if fault.name not in untested]
