@@ -196,13 +196,9 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
 def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
-    missed = (
-        _missed_steps(run.plan.subject, event_counts) if job.has_chosen_faults and recording.info.is_simulated else {}
-    )
-    if missed and "system.pattern" in (
-        *job.fixed_keys,
-        *run.plan.experiment.swarm,
-    ):  # Other seeds have another pattern.
+    reports_coverage = job.has_chosen_faults and recording.info.is_simulated
+    missed = _missed_steps(run.plan.subject, event_counts) if reports_coverage else {}
+    if "system.pattern" in (*job.fixed_keys, *run.plan.experiment.swarm):  # Other seeds have another pattern.
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
     if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:

@@ -188,11 +188,10 @@ def region_label(region: str | None) -> str:
     return REGION_PREFIX + region if region else ""
 
 
-def scope_label(metric: str, phase: str = "all", side: str = "", subject: str = "", *, is_closed_loop: bool) -> str:
-    """Return what a value covers: "whole run", or "of operations, during faults, minority side, write"."""
+def scope_label(metric: str, *, is_closed_loop: bool) -> str:
+    """Return what the overall value of a metric covers: "whole run", or "of operations, whole run"."""
     whole = OF_CLIENT_TIME if is_closed_loop else "of operations"
-    slices = (SLICE_LABELS.get(word, word) for word in (side, subject))
-    return join_nonempty(", ", whole if metric == "availability" else "", PHASE_LABELS.get(phase, phase), *slices)
+    return join_nonempty(", ", whole if metric == "availability" else "", PHASE_LABELS["all"])
 
 
 def _three_digits(value: float) -> str:
