@@ -3,6 +3,7 @@
 What a fault does, and how reports describe it, is in the subclass `Fault` of the package `faults`.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import Any, ClassVar, Final, NamedTuple
@@ -17,6 +18,7 @@ from chaosctl.experiment.values import (
     Range,
     Share,
 )
+from chaosctl.node.file_points import FILE_POINT
 
 
 class When(Table):
@@ -29,8 +31,8 @@ class When(Table):
     event: str | None = None
     """Waits until a node reports this event."""
     point: str | None = None
-    """Waits until a node reaches this place in the pattern's code. `:pre` is just before the step, and `:post` just
-    after it. `*` matches any point."""
+    """Waits until a node reaches this place in the pattern's code, or a service this call in `{data}`, such as
+    `rename draft to snapshot:pre`. `:pre` is just before the step, and `:post` just after it. `*` matches any point."""
     source: str | None = Field(None, alias="from")
     """Counts only the messages from this sender. Default: every sender."""
     dest: str | None = Field(None, alias="to")
@@ -38,7 +40,8 @@ class When(Table):
     node: str | None = None
     """Counts only the events or points of this node. Default: every node."""
     nth: int = Field(1, ge=1)
-    """Which occurrence fires the trigger. For the point `*`, counting begins at the start time of the fault."""
+    """Which occurrence fires the trigger. For the point `*` and the points of a service, counting begins at the start
+    time of the fault."""
     with_id: bool = False
     """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which leaves
     out polling. Each request has its own count."""
@@ -163,6 +166,12 @@ class FaultTable(Table):
     fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault
     goes on while a healthy majority has no leader or serves nothing. A step is skipped if its links were idle even in a
     takeover. If it stops a majority of the nodes, its downtime is reported apart."""
+
+    @property
+    def file_point(self) -> str:
+        """The point in its `when`, without a node and a number, if that is a step in the files of a real program."""
+        found = re.search(FILE_POINT, self.when.point or "") if self.when else None
+        return found[0] if found else ""
 
     def awaits_leaders(self) -> bool:
         """Return whether its end depends on who leads."""

@@ -105,6 +105,9 @@ class Control(Protocol):
     def arm(self, node: str, point: ArmedPoint) -> None:
         """Tell a node to crash, stall or report when it reaches a named step in its code. This outlasts restarts."""
 
+    def disarm(self) -> None:
+        """Undo each `arm`. A node may have reached its point already, and still report that."""
+
     # The programs of a `command` fault.
 
     def begin_command(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:

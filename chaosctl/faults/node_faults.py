@@ -30,6 +30,7 @@ from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.faults.wording import LifelineNotes, Names, is_or_are, name_nodes
 from chaosctl.node import messages
+from chaosctl.node.file_points import describe_point
 from chaosctl.node.host import MAX_LOST_SYNCS, Damage, FileDamage
 from chaosctl.node.pattern import MESSAGE_BROKER, node_of
 from chaosctl.support.text import plural
@@ -104,6 +105,9 @@ class Crash(NodeFault):
     restarts only then."""
     kill_after: Duration = Field(10.0, gt=0)
     """With `TERM`: how long the service may take to exit before chaosctl kills it."""
+    sole_copy: bool = False
+    """At a point of a service: keeps the other replicas from repairing what this node loses. A minority is down while
+    clients write. After the crash it returns, and the rest is down until clients have read. This needs `stepwise`."""
 
     @field_validator("disk", mode="before")
     @classmethod
@@ -127,9 +131,16 @@ class Crash(NodeFault):
     def is_failover(self) -> bool:
         return self.until == TAKEOVER
 
+    def keys_of_steps(self) -> list[str]:
+        return super().keys_of_steps() + ["sole_copy"] * self.sole_copy
+
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
         yield from takeover_contradictions(self)
+        if self.sole_copy and not (self.file_point and self.target):
+            yield Contradiction("sole_copy", 'needs a `target`, and a `when` such as { point = "unlink log:pre" }.')
+        if self.file_point and self.signal == "TERM":
+            yield Contradiction("signal", "would let the program go on beyond the point. Remove this key.")
         if "file" in self.model_fields_set and not self.damage:
             yield Contradiction("file", 'needs disk = "truncate", "flip" or "remove".')
         if self.restart_after and self.until:
@@ -198,7 +209,8 @@ class Crash(NodeFault):
     def clause(self, hit: Hit, names: Names) -> str:
         crash = "crashes" if len(hit.targets) == 1 else "crash"
         verb = f"{is_or_are(hit.targets)} stopped with SIGTERM" if self.signal == "TERM" else crash
-        return f"{names.of(hit.targets)} {verb}{self.loss_phrase()}"
+        place = f" {describe_point(self.file_point)}" if self.file_point else ""
+        return f"{names.of(hit.targets)} {verb}{place}{self.loss_phrase()}"
 
     def loss_phrase(self) -> str:
         """Return ", losing all data", or "" if the disk is kept."""

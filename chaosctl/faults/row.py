@@ -13,6 +13,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit
 from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.wording import Names
+from chaosctl.node.file_points import HOLD_S
 from chaosctl.support.registry import load
 from chaosctl.support.units import END_OF_TIME, to_ns
 
@@ -48,6 +49,11 @@ class FaultRow(Hit, kw_only=True):
 
     def __post_init__(self) -> None:
         self.kind = self.fault.kind
+
+    @property
+    def onset_ns(self) -> int:
+        """When clients could first feel an applied fault. A real program is held at its point before it is killed."""
+        return self.time - to_ns(HOLD_S) * bool(self.point and self.fault.file_point)
 
     @property
     def resume_ns(self) -> int:

@@ -21,6 +21,7 @@ from itertools import count
 from typing import Any, cast
 
 from chaosctl.experiment.fault_table import FaultTable, When
+from chaosctl.experiment.targets import Target
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit
@@ -30,6 +31,7 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
 from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
 from chaosctl.faults.row import FaultPhase, FaultRow, as_recorded
+from chaosctl.faults.targets import resolve_target
 from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.faults.wording import Names
 from chaosctl.node.host import ArmedPoint
@@ -162,6 +164,13 @@ class Schedule:
         self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
         if planned in self._armed:
             planned.why_not_started = self._armed.pop(planned).why_not_fired()
+        if any(occurrence.planned is planned for occurrence in self._left_to_nodes.values()):
+            self._control.disarm()
+            planned.has_timer = True  # Nobody else would end it, if a node has just reached its point after all.
+
+    def resolve(self, target: Target) -> list[str]:
+        """Return the nodes that a target stands for now, so that several faults can hit the same ones."""
+        return resolve_target(target, self._control)
 
     def cancel(self, planned: PlannedFault) -> None:
         """End a fault. If it has not started, forget it, so that the recording does not say that it never happened."""
@@ -395,7 +404,7 @@ class Schedule:
             self._arm_to_act(planned, point, node)
         planned.windows.clear()
         planned.why_not_started = "its point was never reached"
-        if planned.fault.at or planned.fault.after:
+        if (planned.fault.at or planned.fault.after) and not planned.fault.file_point:
             planned.why_not_started = (
                 f"pass number {point.nth} of its point did not come after the fault was due. Passes count from time 0"
             )

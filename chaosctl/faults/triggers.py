@@ -168,7 +168,8 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
 
     # `EVERY_POINT` ("*") matches whichever points a node passes next, so almost no time goes by. A target such as
     # "leader" can therefore be resolved now.
-    if point.name == EVERY_POINT and fault.target is not None:
+    # The adapter of a real program cannot report a point in time, so the same holds for its points.
+    if (point.name == EVERY_POINT or (fault.file_point and point.node is None)) and fault.target is not None:
         return resolve_target(fault.target, control)
     if asks_for_leader(point.node, control) or asks_for_leader(fault.target, control):
         return []  # Another node may lead by the time the point is reached.

@@ -27,6 +27,7 @@ from chaosctl.search.schedules import is_tolerated, operator_commands, single_fa
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
 from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions, SweepRunner
+from chaosctl.support.errors import BadInput
 
 DEFAULT_TIME_S = 60.0
 
@@ -36,7 +37,7 @@ class ExploreOptions:
     """How far an exploration goes. None means that the user has set no limit."""
 
     limit: int | None = None
-    """The number of single faults to try at most."""
+    """The number of single faults to try at most, or of crashes at the points of a service."""
     seconds: float | None = None
     is_thorough: bool = False
     """For an application: whether every message gets faults, and not only one of each group."""
@@ -70,6 +71,8 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     """Try single faults and then a swarm. Simulations that an earlier exploration has logged are not repeated."""
     experiment = plan.experiment
     is_simulated = plan.subject.default_runtime == "simulation"
+    if options.limit and not is_simulated:
+        raise BadInput(f"--limit: {experiment.name} runs on processes, where it gets no single faults. Use --seeds.")
     if not (is_simulated or experiment.faults):
         experiment = _with_nemeses(plan)
     has_swarm = has_storms(experiment) or experiment.swarm or experiment.faults != operator_commands(experiment)

@@ -92,6 +92,10 @@ class SeedResult(msgspec.Struct, kw_only=True):
     simulated_s: float = 0.0
     folder: str = msgspec.field(default="", name="run")
     """Empty for a simulation, which writes no files."""
+    chosen_faults: str = ""
+    """In the search of a service, what the run has tried, such as "the default plan"."""
+    details: list[str] = []
+    """In the search of a service, the sentences that follow `why`."""
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:

@@ -109,7 +109,7 @@ class Sweep:
     single_fault_count: int = 0
     """How many single faults there are, tried or not."""
     is_series: bool = False
-    """Whether the first result is that of a default plan, and each unknown one that of a second attempt."""
+    """Whether each unknown result is that of a second attempt."""
     notes: list[str] = field(default_factory=list)
     """Sentences for the report, on what was not tried or not checked."""
 
@@ -425,7 +425,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "swarm": state.options.swarm,
         "choices": state.experiment.swarm | {key: list(values) for key, values in state.offers.items()},
         "seeds": len(state.results) + len(state.job_failures),
-        "runs": dict(Counter(_kind_of_run(state, result) for result in state.results if state.options.swarm)),
+        "runs": dict(Counter(_kind_of_run(result) for result in state.results if state.options.swarm)),
         "untried_single_faults": state.single_fault_count - sum(bool(result.schedule) for result in state.results),
         "notes": state.notes,
         "earlier": state.resumed_count,
@@ -469,14 +469,14 @@ def _not_tolerated(state: Sweep) -> list[str]:
     return [name for name in get_args(Tolerated) if follows_claims and name not in subject.tolerates]
 
 
-def _kind_of_run(state: Sweep, result: SeedResult) -> str:
+def _kind_of_run(result: SeedResult) -> str:
     if result.schedule is not None:
         return "a single fault" if result.schedule else "no fault"
-    return "the default plan" if state.is_series and result.seed == state.options.first_seed else "random faults"
+    return result.chosen_faults or "random faults"
 
 
 def _failure_group(violates: str, group: list[SeedResult], folders: Mapping[str, Path]) -> FailureGroup:
-    failures: FailureGroup = {**_seed_group(group), "violates": violates, "file": ""}
+    failures: FailureGroup = {**_seed_group(group), "violates": violates, "details": group[0].details, "file": ""}
     if folder := folders.get(violates):
         name = REPRODUCTION_FILE if (folder / REPRODUCTION_FILE).exists() else EXPERIMENT_FILE
         failures["run"], failures["file"] = str(folder), str(folder / name)

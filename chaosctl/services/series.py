@@ -1,31 +1,37 @@
-"""How `explore` searches a service: first the default plan, and then runs with drawn steps until the time is used.
+"""How `explore` searches a service: first the default plan, then its crash points, and drawn steps if there is time.
 
 One long run would find less than this *series* of short ones. Checks judge a run only at its end, and each fault adds
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
 
-A drawn run is the user's file, loaded again with other faults, because defaults such as the checks depend on those.
-Its steps come from `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides the exit code.
+A later run is the user's file, loaded again with other faults, because defaults such as the checks depend on those.
+Its steps come from `crash_points.py` or `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides the
+exit code.
 """
 
 import math
 import shutil
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import count
 from pathlib import Path
 from time import monotonic
 
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.folder import REPRODUCTION_FILE, write_text
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.load import DRAWN_FAULTS
 from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
+from chaosctl.node.file_points import describe_point
+from chaosctl.node.seeds import random_stream
 from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
@@ -33,13 +39,16 @@ from chaosctl.runner.result import RunResult
 from chaosctl.search.explore import Display, ExploreOptions
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
-from chaosctl.services.deployment.steps import TIME_IS_USED
+from chaosctl.services.crash_points import PointSearch, Trial, faults_of
+from chaosctl.services.deployment.steps import CRASH_POINTS, TIME_IS_USED
 from chaosctl.services.experiment.default_plan import DefaultPlan, default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
+from chaosctl.services.experiment.left_out import why_no_crash_points
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.experiment.timetable import GAP_S
+from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
 
@@ -49,9 +58,16 @@ RUN_S = 120.0
 MIN_RUN_S = 5.0
 """Less time is not worth the start of a cluster."""
 
+REPRODUCTION_VISITS = 3
+"""A saved trial comes this often in its file, because one crash may come just when there is nothing to lose."""
+
+DEFAULT_PLAN, CRASHES_AT_POINTS, DRAWN_STEPS = "the default plan", "crash points", "random faults"
+
+NEEDS_SECCOMP = "to see the calls of a program, chaosctl needs seccomp's user notifications, which this machine lacks"
+
 
 def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display: Display) -> Sweep:
-    """Run the default plan, and then drawn steps if `options` give time or seeds. Raises BadInput if it cannot."""
+    """Run the default plan and the crash points, and drawn steps if `options` give time or seeds. Raises BadInput."""
     experiment = _experiment_of(plan)
     if experiment.system.outlives_run:
         problem = "chaosctl can inject faults only into programs that it starts. Replace `endpoints` with `start`."
@@ -62,9 +78,10 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
 
     state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
-    series = _Series(plan, state, display)
+    points = PointSearch(experiment, random_stream(plan.seed, "points"), bool(options.seconds), options.limit)
+    series = _Series(plan, state, display, points, options.seconds or math.inf)
     with state.until_interrupted():
-        series.run(options.seeds or (math.inf if options.seconds else 0), options.seconds or math.inf)
+        series.run(options.seeds or (math.inf if options.seconds else 0))
     state.notes += series.notes()
     return state
 
@@ -76,82 +93,154 @@ class _Series:
     first_plan: Plan
     state: Sweep
     display: Display
+    points: PointSearch
+    time_s: float
+    _why_no_points: str = "the time was used"
+    """Empty once the survey has run."""
     _left_out: set[str] = field(default_factory=set)
     """The names and kinds of fault that a drawn run has left out."""
     _tried: set[str] = field(default_factory=set)
     _overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
+    _spent_s: defaultdict[str, float] = field(default_factory=lambda: defaultdict(float))
+    """By kind of run."""
 
-    def run(self, drawn_count: float, time_s: float) -> None:
-        """Run the default plan to its end, and then drawn steps until one of the two limits, or a failure."""
+    def run(self, drawn_count: float) -> None:
+        """Run the default plan to its end, and then the others until a limit is reached, or one fails."""
         if drawn_count:  # What keeps such a run from loading must not show only after the first one.
             drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
-        first = self._run_to_verdict(self.first_plan, "the default plan")
-        self.state.notes += untested_notes(first.recording)
+        first = self._run_to_verdict(self.first_plan, DEFAULT_PLAN)
+        self._save_reproduction(first)
+        self.state.notes += [note for note in untested_notes(first.recording) if CRASH_POINTS not in note]
 
-        for number in count(1):
-            limit_s = min(RUN_S, time_s - self.state.wall_s - self._overhead_s) // 1
-            if self.state.has_failed or number > drawn_count or limit_s < MIN_RUN_S:
+        why_no_points = why_no_crash_points(self.points.experiment) or ("" if can_filter() else NEEDS_SECCOMP)
+        self._why_no_points = why_no_points or self._why_no_points
+        share_s = (self.time_s - self.state.wall_s) / 2
+        number = 1
+        while not self.state.has_failed:
+            left_s = self.time_s - self.state.wall_s - self._overhead_s
+            has_points = not why_no_points and bool(self._why_no_points or self.points.next_run())
+            may_draw = number <= drawn_count
+            if left_s < MIN_RUN_S or not (has_points or may_draw):
                 return
-            plan = drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s)
-            self._note_steps(self._run_to_verdict(plan, "drawn steps"))
+            # Crash points come first, because their search has an end. Each kind of run gets half of the time.
+            if has_points and not (may_draw and self._spent_s[CRASHES_AT_POINTS] >= share_s):
+                self._try_points(min(left_s, share_s - self._spent_s[CRASHES_AT_POINTS]) if may_draw else left_s)
+            else:
+                self._run_drawn_steps(number, min(RUN_S, left_s) // 1)
+                number += 1
             for passed in [each for each in self.state.results[1:] if each.verdict == "pass" and each.folder][:-1]:
                 shutil.rmtree(passed.folder, ignore_errors=True)  # Only the newest stays.
                 passed.folder = ""
 
     def notes(self) -> Iterator[str]:
-        """Yield what the drawn runs have not tried or not checked."""
-        if all(result.seed == self.first_plan.seed for result in self.state.results):
+        """Yield what the later runs have tried, and what they have not."""
+        yield from [f"Not tried: crash points ({self._why_no_points})."] if self._why_no_points else self.points.notes()
+        if not self._spent_s[DRAWN_STEPS]:
             yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
         if untried := sorted(self._left_out - self._tried):
             yield f"Not tried in random steps: {', '.join(untried)}."
         if dropped := {each.metric for each in self.state.experiment.expect.thresholds if not is_promise(each)}:
             yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
 
-    def _run_to_verdict(self, plan: Plan, what: str) -> RunResult:
-        """Run a plan and count it. A busy machine can leave any run unknown, so such a run gets a second attempt."""
-        run = self._run_once(plan, what)
-        if run.verdict.verdict == "unknown":
-            if run.verdict.has_suspected_check:  # A pass of the second attempt cannot rule out a rare bug.
-                self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))
-            self.state.notes.append(f"Seed {plan.seed} was repeated, because it was unknown: {run.verdict.why}")
-            run = self._run_once(run.plan.again(), f"{what} again")
-        self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))
-        if any(check.result == "fail" for check in run.verdict.checks.values()):
-            with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
-                self._save_reproduction(run)
-        return run
-
-    def _run_once(self, plan: Plan, what: str) -> RunResult:
-        self.display.say(f"{plan.experiment.name}: after {self.state.wall_s:.0f} s, running {what}, seed {plan.seed}")
-        started_s = monotonic()
-        run = self.display.watch_run(replace(plan, origin=None))
-        wall_s, load_s = monotonic() - started_s, run.recording.info.load_end_ns / NS_PER_S
-        self.state.wall_s += wall_s
-        self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
-        if plan is self.first_plan and run.plan.with_override:  # The run may have added a setting that all need.
-            self.first_plan = run.plan
-        if run.interrupted:
-            self.state.add(plan.seed, SeedResult.of_run(plan.seed, run))  # It may have failed already.
-            raise KeyboardInterrupt
-        return run
-
-    def _note_steps(self, run: RunResult) -> None:
+    def _run_drawn_steps(self, number: int, limit_s: float) -> None:
+        run = self._run_to_verdict(drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s), DRAWN_STEPS)
+        self._save_reproduction(run)
         steps = steps_of(run.plan.experiment.faults)
         names = {fault.name for step in steps for fault in step.faults}
         skipped = {event.fault: event.why for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
         self._left_out |= {_without_number(name) if name in names else name for name in skipped}
         untested = skipped | ineffective_faults(run.recording)
-        for number in {event.number for event in events_of(run.recording, StepEnded)}:
-            faults = [fault for fault in steps[number - 1].faults if fault.name not in untested]
+        for step_number in {event.number for event in events_of(run.recording, StepEnded)}:
+            faults = [fault for fault in steps[step_number - 1].faults if fault.name not in untested]
             self._tried |= {word for fault in faults for word in (fault.kind, _without_number(fault.name or ""))}
 
+    # Crash points.
+
+    def _try_points(self, limit_s: float) -> None:
+        """Run the survey if that is still due, and otherwise the next trials."""
+        aims = {} if self._why_no_points else self.points.next_run()
+        trials = list(aims.values()) or self.points.survey()
+        settings = [_time_limit(max(MIN_RUN_S, limit_s // 1))] if limit_s < math.inf else []
+        plan = _with_faults(self.first_plan, faults_of(trials), self.first_plan.seed, *settings)
+        progress = self.points.progress() if aims else "only to see which there are"
+        run = self._run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} ({progress})")
+        hit_numbers = self.points.learn(run.recording, list(aims))
+        self._why_no_points = ""
+        self._save_reproduction(run)
+        if run.verdict.verdict == "fail" and aims:
+            last = _blamed_step(run) or len(trials)
+            self._single_out([trials[number - 1] for number in hit_numbers if number <= last])
+
+    def _single_out(self, trials: list[Trial]) -> None:
+        """Replace the failed run with one that has only the trial that is to blame, if that fails by itself too."""
+        failed = self.state.results[-1]
+        for trial in reversed(trials):
+            plan = _with_faults(self.first_plan, faults_of([trial] * REPRODUCTION_VISITS), self.first_plan.seed)
+            run = self._run_once(plan, CRASHES_AT_POINTS, f'only the crash at "{trial.points[-1]}", to confirm it')
+            assert run.folder is not None, "a run on processes has a folder"
+            if run.verdict.verdict == "fail":
+                write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
+                self.state.results[-1] = _result_of(run, CRASHES_AT_POINTS)
+                return
+            shutil.rmtree(run.folder, ignore_errors=True)
+        chain = "; then ".join(describe_point(trial.points[-1]) for trial in trials)
+        if trials[1:]:
+            failed.details.append(f"No crash did that again by itself, so it may take several. They came {chain}.")
+
+    # One run.
+
+    def _run_to_verdict(self, plan: Plan, kind: str, what: str = "") -> RunResult:
+        """Run a plan and count it. A busy machine can leave any run unknown, so such a run gets a second attempt."""
+        what = what or f"{kind}, seed {plan.seed}"
+        run = self._run_once(plan, kind, what)
+        if kind == CRASHES_AT_POINTS and run.verdict.cause == "idle-seed" and not Phases.of(run.recording).faults:
+            shutil.rmtree(run.folder or "", ignore_errors=True)  # None of its points has come, which the notes say.
+            return run
+        if run.verdict.verdict == "unknown":
+            if run.verdict.has_suspected_check:  # A pass of the second attempt cannot rule out a rare bug.
+                self.state.add(plan.seed, _result_of(run, kind))
+            self.state.notes.append(f"A run with {kind} was repeated, because it was unknown: {run.verdict.why}")
+            run = self._run_once(run.plan.again(), kind, f"{what} again")
+        self.state.add(plan.seed, _result_of(run, kind))
+        return run
+
+    def _run_once(self, plan: Plan, kind: str, what: str) -> RunResult:
+        self.display.say(f"{plan.experiment.name}: after {self.state.wall_s:.0f} s, running {what}")
+        started_s = monotonic()
+        run = self.display.watch_run(replace(plan, origin=None))
+        wall_s, load_s = monotonic() - started_s, run.recording.info.load_end_ns / NS_PER_S
+        self.state.wall_s += wall_s
+        self._spent_s[kind] += wall_s
+        self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
+        if plan is self.first_plan and run.plan.with_override:  # The run may have added a setting that all need.
+            self.first_plan = run.plan
+        if run.interrupted:
+            self.state.add(plan.seed, _result_of(run, kind))  # It may have failed already.
+            raise KeyboardInterrupt
+        return run
+
     def _save_reproduction(self, run: RunResult) -> None:
-        """Save the steps up to the blamed one, because the damage may need those before it too."""
+        """If a check has failed, save the steps up to the blamed one, because the damage may need those before it."""
         assert run.folder is not None, "a run on processes has a folder"
-        steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
-        plan = _with_faults(self.first_plan, [fault for step in steps for fault in step.faults], run.plan.seed)
-        write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
+        if any(check.result == "fail" for check in run.verdict.checks.values()):
+            steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
+            with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
+                plan = _with_faults(self.first_plan, [fault for step in steps for fault in step.faults], run.plan.seed)
+                write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
+
+
+def _result_of(run: RunResult, kind: str) -> SeedResult:
+    """Return the result of a run. For a failure, it has the sentences of the report, the worst harm first."""
+    result = SeedResult.of_run(run.plan.seed, run)
+    result.chosen_faults = kind
+    if result.verdict == "fail" and run.folder:
+        result.why, *result.details = summary_of(read_run(run.folder)).reasons or [result.why]
+    return result
+
+
+def _time_limit(limit_s: float) -> str:
+    return f"{GENERATED}.time_limit={toml_text(duration_text(limit_s))}"
 
 
 def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
@@ -165,7 +254,7 @@ def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
     faults = draw_steps(experiment, seed, limit_s, elects=tests_election(experiment, catalogue()), stretch=stretch)
     if not faults:
         raise BadInput(f"{experiment.name}: the file's promises and `leave_out` allow no fault.")
-    return _with_faults(plan, faults, seed, f"{GENERATED}.time_limit={toml_text(duration_text(limit_s))}")
+    return _with_faults(plan, faults, seed, _time_limit(limit_s))
 
 
 def is_promise(threshold: Threshold) -> bool:

@@ -75,12 +75,12 @@ START_ADVICE = {
 
 
 MISSED_CALLS = {
-    "slow": "chaosctl saw no sync of its target meanwhile. "
-    "Let it last longer, send writes, or check that the program syncs its data",
-    "fsync-error": "its target synced no file in {data} meanwhile. "
-    "Let it last longer, send writes, or check that the program keeps its data there, and syncs it",
-    "full": "its target wrote to no file in {data} meanwhile. "
-    "Let it last longer, send writes, or check that the program keeps its data there",
+    "slow": "chaosctl saw no sync of its target meanwhile, and cannot see those through io_submit or io_uring. "
+    "If it uses neither, let the fault last longer, send writes, or check that the program syncs its data",
+    "fsync-error": "chaosctl saw no sync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
+    "If its target uses neither, let the fault last longer, send writes, or check that it syncs its data there",
+    "full": "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring. "
+    "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data there",
 }
 """Why a disk fault had no effect, and what to do, by its mode."""
 

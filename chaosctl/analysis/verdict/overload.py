@@ -160,7 +160,7 @@ def _calm_calls(recording: Recording) -> list[Call]:
 
 
 def _calm_spans(recording: Recording) -> list[Span]:
-    fault_starts_ns = [row.time for row in recording.faults if row.phase == "applied"]
+    fault_starts_ns = [row.onset_ns for row in recording.faults if row.phase == "applied"]
     recoveries_ns = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
     spans = []
     for start_ns in (0, *recoveries_ns):

@@ -66,7 +66,7 @@ def why_not_steady(recording: Recording) -> list[str]:
         return []
 
     first_fault = min(applied_faults, key=lambda row: row.time)
-    window = _window_before(recording, first_fault.time)
+    window = _window_before(recording, first_fault.onset_ns)
     has_success = any(call.outcome == "ok" for call in window.calls)
     hit_startup = _may_hit_startup(recording, first_fault) and not has_success
     worked_on_lossy_network = recording.info.is_lossy and _startup_end_ns(recording) < first_fault.time

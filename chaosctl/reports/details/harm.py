@@ -13,6 +13,8 @@ from collections.abc import Iterator, Sequence
 from statistics import median
 
 from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.event_types.runner import PointReached
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
@@ -31,12 +33,19 @@ from chaosctl.analysis.verdict.blame import (
     last_fault_before,
 )
 from chaosctl.analysis.verdict.result import in_report_order
-from chaosctl.faults.wording import name_nodes
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.wording import NO_ROLES, name_nodes
+from chaosctl.node.file_points import RECOVERY
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.reports.wording.formatting import format_rounded, join_nonempty
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
+
+MAX_CHAIN = 6
+"""How many faults of one step a sentence names."""
 
 LASTING_RISE = 3
 """Latency has stayed high if its median is this many times that before the faults."""
@@ -141,6 +150,28 @@ def _when_lost(run: StoredRun) -> str:
     if loss.write.outcome == "ok" and loss.fault.start_ns <= loss.write.ended_ns < loss.fault.end_ns:
         return f"{loss.write.node} acknowledged {one} during {loss.fault.row.name}."
     return f"Reads missed {one} after {describe_blamed(loss.fault, run.recording)}."
+
+
+def file_call_sentences(run: StoredRun) -> Iterator[str]:
+    """Yield the last file calls before each crash at a point, of the blamed step or else of the first one."""
+    recording = run.recording
+    at_points = [step.faults for step in recorded_steps(recording) if any(each.row.point for each in step.faults)]
+    faults = blamed_faults(run) or (at_points[0] if at_points else Phases.of(recording).faults)
+    crashes = [each.row for each in faults if each.row.is_crash_start]
+    if not any(row.fault.file_point for row in crashes):
+        return
+    chain = (fault_clause(each.row, recording.info.nodes, NO_ROLES) for each in faults[:MAX_CHAIN])
+    yield f"The order of steps: {'; then '.join(chain)}."
+    for row in crashes[:MAX_CHAIN]:
+        passes = [
+            each for each in events_of(recording, PointReached) if each.node in row.targets and each.time <= row.time
+        ]
+        if row.point and row.fault.file_point and passes:
+            step, _, side = passes[-1].point.removeprefix(RECOVERY).rpartition(":")
+            kill = "POWER CUT" if isinstance(row.fault, Crash) and row.fault.disk == POWER_CUT else "KILL"
+            calls = [*passes[-1].file_calls, f"{kill} (before {step})" if side == "pre" else kill]
+            phase = " in its recovery" * passes[-1].point.startswith(RECOVERY)
+            yield f"The last file calls of {passes[-1].node}{phase}: {', '.join(calls)}."
 
 
 def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:

@@ -56,7 +56,8 @@ def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iter
         checks = group["violates"]
         count = f"{group['count']:,}"
         link = runs.get(checks, "-")
-        rows.append((printable(checks), count, sweep_text.seed_list(group), link, printable(group["why"])))
+        reason = printable(" ".join([group["why"], *group["details"]]))
+        rows.append((printable(checks), count, sweep_text.seed_list(group), link, reason))
         commands += sweep_text.next_commands(document, group).items()
     yield Table("Failures", ("failed checks", "number", "seeds or fault", "report", "reason"), rows)
     yield Table("Commands", (), commands)

@@ -182,7 +182,8 @@ def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
     noun = "run" if document["swarm"] else "seed"
     for group in document["groups"]:
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], noun)} failed")
-        yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
+        for sentence in (group["why"], *group["details"]):
+            yield fill(printable(sentence), width, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
         yield f"  {'fault' if group['fault'] else 'seeds'}  {seed_list(group)}"
         yield from (f"  {purpose:<6} {command}" for purpose, command in next_commands(document, group).items())
 

@@ -49,6 +49,8 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
 
 def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:
     """Return the promise that removes the faults after which all damage began, or "" if there is none."""
+    if any(row.fault.file_point for row in recording.faults):
+        return ""  # A crash that must hit one step shows a wrong order of steps, and no design that gives data up.
     failed = [check for check in verdict.checks.values() if check.result == "fail"]
     causes = [_crash_behind(check, recording) for check in failed]
     visibility = visibility_of(recording)

@@ -15,7 +15,13 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
-from chaosctl.reports.details.harm import failed_checks, fault_to_blame, lasting_slowness, loss_sentence
+from chaosctl.reports.details.harm import (
+    failed_checks,
+    fault_to_blame,
+    file_call_sentences,
+    lasting_slowness,
+    loss_sentence,
+)
 from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
@@ -136,6 +142,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
             check, run.recording
         )
         yield f"{'Apart from that, ' if loss and is_other_fault else ''}{failed[0]}: {check.why}"
+        yield from file_call_sentences(run)
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)

@@ -9,16 +9,19 @@ from typing import Any, Literal
 import msgspec
 
 from chaosctl.analysis.history.event_types.runner import (
+    FileStepSeen,
     MalformedLine,
     NodeProblem,
     OutsideTraffic,
     PointReached,
     Synced,
     UnlabelledTraffic,
+    WritesUnseen,
 )
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.file_points import FileStep
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.cluster.members import Members
@@ -97,9 +100,25 @@ class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     action: str = ""
     """What the point was armed to do. For "crash", the runner kills the node."""
     armed: int = 0
-    """0 if the fault waited for this point by name. If it waited for the nth point of any name, this is that n."""
+    """0 if the fault waited for this point by name. If it waited for the nth match of `wildcard`, this is that n."""
+    wildcard: str = EVERY_POINT
     unsynced: list[str] | None = None
     """The keys of the store that the crash loses."""
+    file_calls: list[str] | None = None
+
+
+class FileStepReport(msgspec.Struct, tag_field="type", tag="file_step"):
+    """An adapter tells of a step that its programs take in their data folder. See `FileStepSeen`."""
+
+    step: FileStep
+    count: int
+
+
+class UnseenWritesReport(msgspec.Struct, tag_field="type", tag="unseen_writes"):
+    """An adapter tells of a way to write that it cannot watch. See `WritesUnseen`."""
+
+    mechanism: str
+    path: str
 
 
 class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
@@ -137,6 +156,8 @@ _decode_report = msgspec.json.Decoder(
     | WrongClockReport
     | DamageReport
     | PointReport
+    | FileStepReport
+    | UnseenWritesReport
     | ProblemReport
     | StepReport
     | ActionReport
@@ -201,6 +222,8 @@ class NodeListener:
                 self._members.saw_damage(node, report.file, report.offset)
             case PointReport():
                 self._on_point(node, report, envelope)
+            case FileStepReport() | UnseenWritesReport():
+                self._on_files(node, report)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case StepReport(step=step):
@@ -215,6 +238,13 @@ class NodeListener:
         began_ns = self._journal.now_ns() - (report.duration_ns or 0)
         if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
             self._lateness.saw_sync(node, report.late_ns)
+
+    def _on_files(self, node: str, report: FileStepReport | UnseenWritesReport) -> None:
+        if isinstance(report, UnseenWritesReport):
+            self._journal.event(WritesUnseen, node=node, mechanism=report.mechanism, path=report.path)
+            return
+        is_leader = bool(self._members.by_name[node].leads)
+        self._journal.event(FileStepSeen, node=node, step=report.step, count=report.count, is_leader=is_leader)
 
     def _on_connection(self, node: str, report: ConnectionReport) -> None:
         self._connection_reports.add(report)
@@ -235,15 +265,16 @@ class NodeListener:
     def _on_point(self, node: str, report: PointReport, envelope: Envelope) -> None:
         point = report.point
         nth = report.nth
-        fields = {"point": point, "nth": nth} | ({"unsynced": report.unsynced} if report.unsynced else {})
+        details = {"unsynced": report.unsynced, "file_calls": report.file_calls}
+        fields = {"point": point, "nth": nth} | {name: value for name, value in details.items() if value}
         self._record(node, EventReport(PointReached.event_name(), RUNNER, fields=fields), envelope)
         member = self._members.by_name[node]
         member.points_seen[point] = nth
 
         if report.armed:
-            # The fault waited for the nth point of any name, so the schedule knows it under that description. A node
+            # The fault waited for the nth match of a wildcard, so the schedule knows it under that description. A node
             # counts such points anew after a restart, so we disarm this one, or it would fire again.
-            point = EVERY_POINT
+            point = report.wildcard
             nth = report.armed
             member.armed = [armed for armed in member.armed if (armed.name, armed.nth) != (point, nth)]
 

@@ -4,6 +4,7 @@ Start with `adapter.py`, its main loop. The runner tells it what to run through 
 
     service_programs.py   starts the programs, and guard.py keeps them from servers outside the experiment
     file_damage.py        truncates, flips a bit in, or removes one of their files after a crash
+    file_watcher.py       sees each step that they take in their files, and stops them at a crash point
     driver.py             calls a `System` for each operation, on the threads of workers.py
     program.py            is that `System` for the user's program, and http/ sends its requests
 

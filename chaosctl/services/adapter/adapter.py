@@ -32,17 +32,19 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
-from chaosctl.node.host import FileDamage, read_settings
+from chaosctl.node.host import ArmedPoint, FileDamage, read_settings
 from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
 from chaosctl.services.adapter.actions import Actions
 from chaosctl.services.adapter.driver import Instructions, SystemDriver
 from chaosctl.services.adapter.file_damage import damage_file, data_files
+from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.adapter.guard import Finding, Guard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
 from chaosctl.services.linux.addresses import has_listener, split_address
 from chaosctl.services.linux.disk_errors import DiskErrors
+from chaosctl.services.linux.file_steps import STEP_CALLS
 from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
@@ -94,8 +96,10 @@ def _run_node(instructions: Instructions) -> NoReturn:
     disk = SlowDisk(instructions.disk_calls, output.report_delayed_sync)
     disk_errors = DiskErrors(data_folder, output.report_disk_error)
     clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
+    files = FileWatcher(data_folder, settings.armed, output.tell_runner, is_restart=not is_first_start)
+    interceptors = (files, disk_errors) if disk.calls >= STEP_CALLS else (disk_errors,)
     guard = Guard(
-        instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, disk_errors, clock
+        instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, interceptors, clock
     )
     if is_first_start:
         guard.run(driver.run_once_programs)
@@ -115,11 +119,12 @@ def _run_node(instructions: Instructions) -> NoReturn:
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
 
+    files.is_recovering = False
     init = msgspec.json.decode(sys.stdin.buffer.readline())
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
-    _serve(driver, programs, disk, disk_errors, Actions(instructions, driver, programs, guard), output)
+    _serve(disk, disk_errors, files, Actions(instructions, driver, programs, guard), output)
 
 
 # Starting the service.
@@ -163,15 +168,9 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
 # Serving the runner.
 
 
-def _serve(
-    driver: SystemDriver,
-    programs: ServicePrograms,
-    disk: SlowDisk,
-    disk_errors: DiskErrors,
-    actions: Actions,
-    output: _Output,
-) -> NoReturn:
+def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions: Actions, output: _Output) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
+    driver, programs = actions.driver, actions.programs
     workers = WorkerPool(driver.system.max_clients)
     pinning = PinningUnderLoad()
     for message in map(msgspec.json.decode, sys.stdin.buffer):
@@ -192,7 +191,12 @@ def _serve(
                 fault = msgspec.convert(message["body"], Disk)
                 disk.set_delay(fault.slow or 0.0)
                 disk_errors.set_fault(fault)
+            case "arm":
+                files.arm(msgspec.convert(message["body"], ArmedPoint))
+            case "disarm":
+                files.disarm()
             case "act":  # Not in a worker, which may all be busy.
+                files.count_anew()
                 act = msgspec.convert(message["body"], Act)
                 threading.Thread(target=_act, args=(actions, act, output), daemon=True).start()
             case "terminate":
@@ -325,6 +329,9 @@ class _Output:
         """
         event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
+
+    def tell_runner(self, body: JsonObject) -> None:
+        self._send(RUNNER, body)
 
     def report_step(self, step: str) -> None:
         self._send(RUNNER, {"type": "step_done", "step": step})

@@ -6,7 +6,7 @@ program waits until its adapter has looked at the destination. One to an outside
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
 
-A process can have only one filter for its system calls, so the guard also receives those for disks and clocks.
+A process can have only one filter for its system calls, so the guard also receives those for disks, files and clocks.
 """
 
 import errno
@@ -18,7 +18,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from fnmatch import fnmatchcase
@@ -28,6 +28,7 @@ from typing import Literal, NamedTuple, NoReturn, TypeVar
 import msgspec
 import psutil
 
+from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.call_filter import Call, Destination, answer, filter_this_thread, next_call
 from chaosctl.services.linux.disk_errors import DiskErrors
@@ -96,11 +97,11 @@ class Guard:
         disk: SlowDisk | None,
         report: Callable[[Finding, str], None],
         abort: Callable[[str], NoReturn],
-        disk_errors: DiskErrors | None = None,
+        interceptors: Sequence[FileWatcher | DiskErrors] = (),
         clock: WallClock | None = None,
     ) -> None:
         self._clock = clock
-        self._disk_errors = disk_errors
+        self._interceptors = interceptors
         self._report = report
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
@@ -150,7 +151,7 @@ class Guard:
             if self._clock and call.name in CLOCK_CALLS:
                 self._clock.handle(filter_fd, call)
                 continue
-            if self._disk_errors and self._disk_errors.intercept(filter_fd, call):
+            if any(each.intercept(filter_fd, call) for each in self._interceptors):
                 continue
             if disk and call.name in disk.calls:
                 disk.answer_or_hold(filter_fd, call)

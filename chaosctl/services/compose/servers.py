@@ -23,15 +23,7 @@ import msgspec
 
 from chaosctl.services.compose.image import default_programs, image_of
 from chaosctl.services.compose.project import ComposeProject, ComposeService
-
-
-class Login(msgspec.Struct, frozen=True):
-    """How a client logs in to a server that the user has set up."""
-
-    user: str = ""
-    password: str = ""
-    database: str = ""
-    """For RabbitMQ, the virtual host."""
+from chaosctl.services.containers.container import Login
 
 
 class ServerImage(NamedTuple):

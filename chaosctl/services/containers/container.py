@@ -21,7 +21,6 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.services.compose.servers import Login
 from chaosctl.services.containers import anchor
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
@@ -36,6 +35,15 @@ DEFAULT_HEALTH_TIMEOUT_S = 30.0
 
 MAX_QUOTED_CHARS = 200
 READ_BYTES = 64 * 1024
+
+
+class Login(msgspec.Struct, frozen=True):
+    """How a client logs in to a server that the user has set up."""
+
+    user: str = ""
+    password: str = ""
+    database: str = ""
+    """For RabbitMQ, the virtual host."""
 
 
 class Container(msgspec.Struct, frozen=True):

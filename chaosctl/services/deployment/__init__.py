@@ -7,6 +7,7 @@ In the order of a run:
     deployment.py       starts the nodes, and adapter_router.py carries what clients say to their adapters
     preflight.py        tries each operation, so that an error in the file never becomes a verdict
     steps.py            applies the faults of a `stepwise` file one at a time, with a recovery after each
+    point_step.py       is such a step that crashes a node at a point of its file handling
 
 If clients send the user's own requests in place of a standard workload, `own_requests.py` extends the deployment.
 """

@@ -56,6 +56,25 @@ def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> l
     return [*kinds, "slow disks", "disk errors", "damaged files", "SIGTERM"]
 
 
+def watched_services(system: ServiceSystem) -> list[str]:
+    """Return the services whose crash points `explore` tries: the user's programs, or the server that is tested."""
+    return [
+        name
+        for name, service in system.services.items()
+        if (service.start or service is system.tested_server)
+        and not (service.once or service.stub or service.leave_out or service.container)
+    ]
+
+
+def why_no_crash_points(experiment: ServiceExperiment) -> str:
+    """Return why `explore` cannot crash this system at the steps of its file handling, or "" if it can."""
+    if "no-durability" in experiment.expect.promises:
+        return 'the file says promise = "no-durability"'
+    if experiment.has_own_requests or not watched_services(experiment.system):
+        return "chaosctl sees only the files of a service that it starts outside a container"
+    return ""
+
+
 def own_clusters(experiment: ServiceExperiment) -> list[str]:
     """Return the user's programs whose replicas talk to each other, such as a primary and its standby."""
     programs = {} if experiment.has_own_requests else experiment.system.services

@@ -13,10 +13,13 @@ crash forms a *pair* with the fault before it, if both have the same `at` and th
 An action may be the second fault too:
 
     partition + operator  The action begins before the nodes have noticed the partition.
+
+A crash at a point of the program's files joins an action or a crash with the same `at` and `target`. It then hits that
+action, or the recovery from that crash. Such a *chain* may have more than two faults.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.faults.link_faults import Delay
@@ -30,10 +33,21 @@ class Step(NamedTuple):
     fault: FaultTable
     second: Crash | Operator | None = None
     """The other fault of a pair."""
+    later: tuple[Crash, ...] = ()
+    """The rest of a chain."""
 
     @property
     def faults(self) -> list[FaultTable]:
-        return [self.fault, self.second] if self.second else [self.fault]
+        return [self.fault, self.second, *self.later] if self.second else [self.fault]
+
+    @property
+    def is_chain(self) -> bool:
+        """Whether it crashes its target at a point of that node's files."""
+        last = self.faults[-1]
+        return isinstance(last, Crash) and bool(last.file_point and last.target)
+
+    def followed_by(self, fault: Crash | Operator) -> "Step":
+        return self._replace(later=(*self.later, cast("Crash", fault))) if self.second else self._replace(second=fault)
 
     @property
     def name(self) -> str:
@@ -58,16 +72,23 @@ def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
     steps: list[Step] = []
     for fault, name in zip(faults, fault_names(faults), strict=True):
         named = fault.model_copy(update={"name": name})
-        if (
-            steps
-            and not steps[-1].second
-            and isinstance(named, Crash | Operator)
-            and _form_pair(steps[-1].fault, named)
-        ):
-            steps[-1] = Step(steps[-1].fault, named)
+        if steps and isinstance(named, Crash | Operator) and _joins(steps[-1], named):
+            steps[-1] = steps[-1].followed_by(named)
         else:
             steps.append(Step(named))
     return steps
+
+
+def _joins(step: Step, fault: Crash | Operator) -> bool:
+    if not Step(fault).is_chain:
+        return not step.second and _form_pair(step.fault, fault)
+    return fault.at is not None and all(
+        isinstance(each, Crash | Operator)
+        and (each.at, each.target) == (fault.at, fault.target)
+        and (each.when is None or Step(each).is_chain)
+        and not each.is_failover()
+        for each in step.faults
+    )
 
 
 def _form_pair(first: FaultTable, second: Crash | Operator) -> bool:

@@ -8,6 +8,7 @@ import ctypes
 import errno
 import os
 import platform
+import re
 import select
 import socket
 import struct
@@ -42,13 +43,34 @@ CALL_NUMBERS: dict[str, tuple[int, int | None]] = {
     "fallocate": (285, 47),
     "copy_file_range": (326, 285),
     "splice": (275, 76),
+    "open": (2, None),
+    "creat": (85, None),
+    "openat": (257, 56),
+    "openat2": (437, 437),
+    "mkdir": (83, None),
+    "mkdirat": (258, 34),
+    "link": (86, None),
+    "linkat": (265, 37),
+    "symlink": (88, None),
+    "symlinkat": (266, 36),
+    "truncate": (76, 45),
+    "ftruncate": (77, 46),
+    "rename": (82, None),
+    "renameat": (264, 38),
+    "renameat2": (316, 276),
+    "unlink": (87, None),
+    "rmdir": (84, None),
+    "unlinkat": (263, 35),
+    "mmap": (9, 222),
+    "io_setup": (206, 0),
+    "io_uring_setup": (425, 425),
     "futex": (202, 98),
     "clock_gettime": (228, 113),
     "gettimeofday": (96, 169),
     "time": (201, None),
     "arch_prctl": (158, None),
 }
-"""In the order of `ARCHITECTURES`."""
+"""In the order of `ARCHITECTURES`. None if that one lacks the call."""
 
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
@@ -61,6 +83,8 @@ NOTIF_RECV, NOTIF_SEND, NOTIF_ID_VALID = 0xC0502100, 0xC0182101, 0x80082102
 CONTINUE = 1
 
 FUTEX_CLOCK_REALTIME = 256
+PROT_WRITE, MAP_SHARED = 2, 1
+OPEN_CHANGES = os.O_CREAT | os.O_TRUNC
 
 UNFILTERED = 0x6B636F6C
 """An arbitrary mark. A `clock_gettime` that has it as its sixth argument does not wait."""
@@ -72,6 +96,14 @@ EXEMPTIONS = {
         (JUMP_IF_SET, 0, 3, FUTEX_CLOCK_REALTIME),
         (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 3),
         (JUMP_IF_EQUAL, 1, 0, 0),
+    ],
+    "open": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 1), (JUMP_IF_SET, 0, 1, OPEN_CHANGES)],
+    "openat": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 2), (JUMP_IF_SET, 0, 1, OPEN_CHANGES)],
+    "mmap": [  # Only one through which a program can change a file waits.
+        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 2),
+        (JUMP_IF_SET, 0, 3, PROT_WRITE),
+        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 3),
+        (JUMP_IF_SET, 0, 1, MAP_SHARED),
     ],
 }
 """Rules that let a call pass, by skipping the rule that follows them."""
@@ -121,7 +153,7 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
         allow,
         (LOAD, 0, 0, NUMBER_OFFSET),
     ]
-    for name in calls:
+    for name in numbers.keys() & calls:
         of_call = [*EXEMPTIONS.get(name, ()), (RETURN, 0, 0, RET_USER_NOTIF), allow]
         rules += [(JUMP_IF_EQUAL, 0, len(of_call), numbers[name]), *of_call]
     rules.append(allow)
@@ -135,6 +167,11 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
         if descriptor >= 0:
             return descriptor
     raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def signals_interrupt_held_calls() -> bool:
+    """Return whether even SIGSTOP takes a call away from us that we have already received, as before Linux 5.19."""
+    return tuple(map(int, re.findall(r"[0-9]+", platform.release())[:2])) < (5, 19)
 
 
 def next_call(filter_fd: int) -> Call | None:

@@ -58,7 +58,7 @@ class DiskErrors:
             return False
         try:
             with access_to_process(call.thread_id):
-                path = _path_of(call)
+                path = path_of(call)
                 if not Path(path).is_relative_to(self._folder):
                     return False
                 if call.name in SPACE_CALLS:
@@ -94,7 +94,7 @@ def _descriptor_link(call: Call) -> str:
     return f"/proc/{call.thread_id}/fd/{call.arguments[SPACE_CALLS.get(call.name, 0)] & INT_MASK}"
 
 
-def _path_of(call: Call) -> str:
+def path_of(call: Call) -> str:
     """Return the path of the file that a call is for. That of a socket or a pipe has no slash."""
     if call.name != "msync":
         return os.readlink(_descriptor_link(call))

@@ -20,7 +20,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from chaosctl.services.compose.servers import Login
+from chaosctl.services.containers.container import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.power_cut import can_lose_power
 from chaosctl.services.linux.programs import find_program

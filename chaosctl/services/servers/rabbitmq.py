@@ -16,7 +16,7 @@ from base64 import b64decode
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.services.compose.servers import Login
+from chaosctl.services.containers.container import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import VERSION_PATTERN, find_program
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery

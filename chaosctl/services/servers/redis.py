@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from uuid import uuid4
 
 from chaosctl.node.pattern import BrokerSync
-from chaosctl.services.compose.servers import Login
+from chaosctl.services.containers.container import Login
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, RedisQuery, TablesQuery
 from chaosctl.services.servers.system import System, SystemOptions

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Literal, TypeVar
 from msgspec.structs import replace
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.compose.servers import Login
+from chaosctl.services.containers.container import Login
 from chaosctl.services.servers.queries import BranchesQuery, SqlQuery, TablesQuery
 from chaosctl.services.servers.system import Refused, System
 from chaosctl.services.servers.tables import Scanner, TableReader

@@ -28,8 +28,7 @@ import msgspec
 
 from chaosctl.node.host import DEFAULT_FAILURE_TIMEOUT_S
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.compose.servers import Login
-from chaosctl.services.containers.container import Container
+from chaosctl.services.containers.container import Container, Login
 from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.linux.programs import find_program, package_install_command, parse_version, program_version
 from chaosctl.services.servers import SYSTEMS

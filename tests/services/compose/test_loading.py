@@ -16,7 +16,8 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.services.compose.credentials import hide_project_secrets
 from chaosctl.services.compose.project import read_project
-from chaosctl.services.compose.servers import Login, access_to, kind_of
+from chaosctl.services.compose.servers import access_to, kind_of
+from chaosctl.services.containers.container import Login
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 from tests.conftest import every_third

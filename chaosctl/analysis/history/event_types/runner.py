@@ -9,6 +9,7 @@ from typing import Literal, Self
 import msgspec
 
 from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.node.file_points import FileStep
 from chaosctl.node.host import Damage
 from chaosctl.node.messages import RUNNER
 
@@ -131,6 +132,25 @@ class PointReached(RunnerEvent):
     nth: int
     unsynced: list[str] | None = None
     """If the node crashes here: the keys that it has written, but not synced. They begin with the name of a role."""
+    file_calls: tuple[str, ...] = ()
+    """Of a real program: the last calls in its data folder that have happened, such as "write log (3 times)"."""
+
+
+class FileStepSeen(RunnerEvent):
+    """A real program took a step in its data folder. Only a run with a fault at such a point records these."""
+
+    step: FileStep
+    count: int
+    """How many steps like this it has taken since its start or its last action. Only powers of 2 are recorded."""
+    is_leader: bool = False
+
+
+class WritesUnseen(RunnerEvent):
+    """A real program has prepared a way to write that has no points, such as "mmap"."""
+
+    mechanism: str
+    path: str = ""
+    """The file, if it is known."""
 
 
 # The traffic between the programs of an application. chaosctl carries it, and gives each message a *label* such as

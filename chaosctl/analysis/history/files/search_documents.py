@@ -39,6 +39,8 @@ class FailureGroup(SeedGroup):
     """Seeds that fail the same checks. `file` is an experiment that repeats the first one, or empty."""
 
     violates: str
+    details: list[str]
+    """For a service, the sentences that follow `why`, such as its last file calls."""
     file: str
 
 

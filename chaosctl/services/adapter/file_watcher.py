@@ -1,0 +1,172 @@
+"""Reports the steps that a node's programs take in their data folder, and stops the programs at an armed one.
+
+    the thread at the point    ── call ──| held for HOLD_S |  "post" only: the call happens  |  the runner kills
+    all other threads          ─────────────── go on ──────|────────── stopped ──────────────|
+
+The other threads go on for a moment, because many bugs need them to acknowledge a write that this step overlooks. They
+are stopped before the call happens, because the next thing that a program does need not be a call: PySyncObj trims its
+journal through a mapping.
+"""
+
+import os
+import signal
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from chaosctl.node.file_points import HOLD_S, NUMBER, FileStep, matches
+from chaosctl.node.host import ArmedPoint
+from chaosctl.services.linux.call_filter import Call, answer, signals_interrupt_held_calls
+from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, step_of
+from chaosctl.support.capabilities import access_to_process
+from chaosctl.support.masking import mask
+from chaosctl.support.process_tree import descendants, signal_tree
+
+MAX_CALL_S = 10.0
+POLL_S = 0.001
+
+MAX_LAST_CALLS = 6
+
+MAX_NAMES_OF_A_LENGTH = 16
+"""Random names have the same length. So many show their pattern, and more would only crowd out the other steps."""
+
+MAX_UNSEEN_WRITES = 8
+
+
+class FileWatcher:
+    """Sees the `STEP_CALLS` of one incarnation of a node. `send` takes the body of a report to the runner."""
+
+    def __init__(
+        self,
+        data_folder: Path,
+        armed: Iterable[ArmedPoint],
+        send: Callable[[dict[str, Any]], None],
+        *,
+        is_restart: bool,
+    ) -> None:
+        self.is_recovering = is_restart
+        self._folder = os.path.realpath(data_folder)
+        self._send = send
+        self._lock = threading.Lock()
+        self._passes = dict.fromkeys(armed, 0)  # Of each armed point, since it was armed or the node has started.
+        self._is_holding = False
+        self._last_calls: list[tuple[FileStep, int]] = []  # Each with how often it came.
+        self._counts: dict[tuple[str, int], Counter[str]] = {}  # By call and length, and then by name.
+        self._unseen_writes: set[UnseenWrites] = set()
+
+    def arm(self, point: ArmedPoint) -> None:
+        with self._lock:
+            self._passes[point] = 0
+
+    def disarm(self) -> None:
+        with self._lock:
+            self._passes.clear()
+
+    def count_anew(self) -> None:
+        """Report all steps again as they come, so that the runner learns which of them an action takes."""
+        with self._lock:
+            self._counts.clear()
+
+    def intercept(self, filter_fd: int, call: Call) -> bool:
+        """Note a call, and return whether it is held. Otherwise the caller must answer it."""
+        found = self._inspect(call) if call.name in STEP_CALLS else None
+        if isinstance(found, UnseenWrites):
+            self._report_unseen(found)
+        if not isinstance(found, FileStep):
+            return False
+
+        step = found._replace(path=mask(found.path), new_path=mask(found.new_path), is_recovery=self.is_recovering)
+        with self._lock:
+            self._count(step)
+            for armed, side in self._due_points(step):
+                if armed.action != "crash":
+                    self._report_point(armed, step, side)
+                elif not self._is_holding:
+                    self._is_holding = True
+                    threading.Timer(HOLD_S, self._stop_at, (armed, step, side, filter_fd, call)).start()
+                    return True
+            self._remember(step)
+        return False
+
+    def _inspect(self, call: Call) -> FileStep | UnseenWrites | None:
+        try:
+            with access_to_process(call.thread_id):
+                return step_of(call, self._folder)
+        except PermissionError:
+            return UnseenWrites("a process that chaosctl may not inspect")
+        except (OSError, OverflowError):  # The call will fail too, or its process has ended.
+            return None
+
+    def _due_points(self, step: FileStep) -> list[tuple[ArmedPoint, str]]:
+        """Count a pass of each armed point beside this step. Return those that are due, each with its side."""
+        due = []
+        for armed in self._passes:
+            if side := next((side for side in ("pre", "post") if matches(armed.name, step.point(side))), None):
+                self._passes[armed] += 1
+                if self._passes[armed] == armed.nth:
+                    due.append((armed, side))
+        return due
+
+    def _stop_at(self, armed: ArmedPoint, step: FileStep, side: str, filter_fd: int, call: Call) -> None:
+        """Stop the programs before or after the held call, and ask the runner to kill them."""
+        with self._lock:
+            if armed not in self._passes:  # The runner has given up on this point meanwhile.
+                self._is_holding = False
+                answer(filter_fd, call)
+                return
+            if side == "post" and signals_interrupt_held_calls():  # We can only follow the call as fast as possible.
+                answer(filter_fd, call)
+            for pid in descendants(os.getpid()):
+                signal_tree(pid, signal.SIGSTOP)
+            if side == "post":
+                answer(filter_fd, call)
+                _wait_until_stopped(call.thread_id)
+                self._remember(step)
+            self._report_point(armed, step, side)
+
+    # What the runner is told.
+
+    def _count(self, step: FileStep) -> None:
+        """Report the first, second, fourth, eighth and so on of the steps that differ only in their numbers."""
+        counts = self._counts.setdefault((step.call, len(step.text)), Counter())
+        name = NUMBER.sub("#", step.point(""))
+        if name in counts or len(counts) < MAX_NAMES_OF_A_LENGTH:
+            counts[name] += 1
+            if counts[name].bit_count() == 1:
+                self._send({"type": "file_step", "step": list(step), "count": counts[name]})
+
+    def _remember(self, step: FileStep) -> None:
+        """Add a step to the last calls. Writes and syncs take turns, so equal ones are merged until a name changes."""
+        calls, count = self._last_calls, 1
+        for index in reversed(range(len(calls))):
+            if not (step.only_changes_content and calls[index][0].only_changes_content):
+                break
+            if calls[index][0] == step:
+                count += calls.pop(index)[1]
+                break
+        calls.append((step, count))
+        del calls[:-MAX_LAST_CALLS]
+
+    def _report_point(self, armed: ArmedPoint, step: FileStep, side: str) -> None:
+        calls = [each.text + f" ({count} times)" * (count > 1) for each, count in self._last_calls]
+        report = {"type": "point_reached", "point": step.point(side), "nth": armed.nth, "action": armed.action}
+        self._send(report | {"armed": armed.nth, "wildcard": armed.name, "file_calls": calls})
+
+    def _report_unseen(self, writes: UnseenWrites) -> None:
+        writes = writes._replace(path=NUMBER.sub("#", mask(writes.path)))
+        if writes not in self._unseen_writes and len(self._unseen_writes) < MAX_UNSEEN_WRITES:
+            self._unseen_writes.add(writes)
+            self._send({"type": "unseen_writes", **writes._asdict()})
+
+
+def _wait_until_stopped(thread_id: int) -> None:
+    """Wait until a thread has returned from its call. It then meets the SIGSTOP before it runs any code."""
+    deadline_s = time.monotonic() + MAX_CALL_S
+    with suppress(OSError):  # A fault has killed it meanwhile.
+        status = Path(f"/proc/{thread_id}/stat")
+        while not status.read_bytes().rpartition(b") ")[2].startswith(b"T") and time.monotonic() < deadline_s:
+            time.sleep(POLL_S)

@@ -1,0 +1,395 @@
+"""Which crash points `explore` tries in a service, in which order, and what that has covered.
+
+Storage bugs hide in the milliseconds between two calls, such as the rename of a snapshot and the trimming of a log, so
+random crashes miss them. See T. S. Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
+
+1. A *survey* only watches the nodes: under load, in each action, and in the recovery from a crash.
+2. Each step that it has seen has two points, and each point gets a *trial*: the faults that led to it, and a crash.
+3. Trials are watched too, so a step that only a certain crash brings about gets trials of its own.
+
+A trial is an ordinary step of a file (`deployment/point_step.py`). This module runs nothing, and only reads recordings.
+"""
+
+import os
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from itertools import product
+from random import Random
+from typing import NamedTuple
+
+from chaosctl.analysis.history.event_types.runner import FileStepSeen, StepEnded, WritesUnseen
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.experiment.fault_table import POWER_CUT, When
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.node_faults import Crash, Operator
+from chaosctl.node.file_points import NUMBER, FileStep
+from chaosctl.services.experiment.connections import failover_peers
+from chaosctl.services.experiment.left_out import watched_services
+from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, rounded
+from chaosctl.support.text import abbreviate, plural
+
+TRIALS_PER_RUN = 10
+"""Checks judge a run only at its end, and each crash adds indeterminate operations, which can explain away a loss."""
+
+MAX_FIRST_TRIALS = 150
+"""Without `--time`, the search ends after so many trials, however many files a program has."""
+
+FEW_POINTS = 12
+"""So few points are visited twice even without `--time`. One crash may come just when there is nothing to lose."""
+
+MAX_MISSES = 2
+MAX_CRASHES_IN_CHAIN = 3
+MAX_NTH = 8
+
+DOWN_S = 0.05
+"""The node is back before the others miss it."""
+
+MIN_FAMILY = 6
+"""So many names of one length in one folder are made up by the program, and count as one."""
+
+NEVER = When(point="write *:pre", nth=10**9)
+"""A crash that waits for this makes clients write, for as long as any trial would wait for its point."""
+
+ANY_MOMENT = ""
+
+
+class Trial(NamedTuple):
+    """One step of a run. It does the action, if it has one, and then crashes its target at each of the points."""
+
+    target: str
+    action: str = ""
+    points: tuple[str, ...] = ()
+    """The last one is what it tests. An earlier one may be `ANY_MOMENT`."""
+    is_power_cut: bool = False
+    sole_copy: bool = False
+    nth: int = 1
+
+    def faults(self, number: int) -> list[Fault]:
+        """Return its faults as the step with this number, from 1."""
+        at_s = FIRST_FAULT_AT_S + (number - 1) * (GAP_S + DOWN_S)
+        shared = {"target": self.target, "at": rounded(at_s), "adaptive": True}
+        faults: list[Fault] = [Operator(name=f"action-{number}", command=self.action)] if self.action else []
+        for position, point in enumerate(self.points, 1):
+            is_last = position == len(self.points)
+            crash = Crash(name=f"{'power-cut' if self.is_power_cut else 'crash'}-{number}")
+            keys: dict[str, object] = {"restart_after": rounded(DOWN_S)}
+            keys |= {} if is_last else {"name": f"crash-{position}-before-{number}"}
+            keys |= {"when": When(point=point, nth=self.nth if is_last else 1)} if point else {}
+            keys |= {"disk": POWER_CUT} if self.is_power_cut else {}
+            keys |= {"sole_copy": True} if self.sole_copy and is_last else {}
+            faults.append(crash.model_copy(update=keys))
+        return [fault.model_copy(update=shared) for fault in faults]
+
+
+def faults_of(trials: Iterable[Trial]) -> list[Fault]:
+    return [fault for number, trial in enumerate(trials, 1) for fault in trial.faults(number)]
+
+
+class Rank(IntEnum):
+    """The order of the trials. Each bug that we know of lay beside a change of a name or a length."""
+
+    FIRST = 0
+    SOLE_COPY = 1
+    POWER_CUT = 2
+    CONTENT = 3
+
+
+class Point(NamedTuple):
+    """A distinct moment in the work of a service. An action may take the same step as the load, by other code."""
+
+    service: str
+    step: FileStep
+    """With wildcards."""
+    side: str
+    action: str
+
+    @property
+    def name(self) -> str:
+        return self.step.point(self.side)
+
+
+class Aim(NamedTuple):
+    """A point, and how to crash there."""
+
+    point: Point
+    is_power_cut: bool = False
+    sole_copy: bool = False
+
+
+class _Sighting(NamedTuple):
+    """A step of a node, with the trial that leads to it."""
+
+    event: FileStepSeen
+    way: Trial
+
+
+@dataclass
+class PointSearch:
+    """Says which trials come next, and is told how each run of them went."""
+
+    experiment: ServiceExperiment
+    random: Random
+    is_thorough: bool
+    """Whether it goes on after the first trials, for as long as it is asked."""
+    max_trials: int | None = None
+    trial_count: int = 0
+    _sightings: list[_Sighting] = field(default_factory=list)
+    _unseen_writes: set[tuple[str, str]] = field(default_factory=set)
+    _hits: Counter[Aim] = field(default_factory=Counter)
+    _misses: Counter[Aim] = field(default_factory=Counter)
+    _can_cut_power: bool = True
+
+    def survey(self) -> list[Trial]:
+        """Return the first run. It does all twice, at both ends of a cluster, to show which names are made up."""
+        system, trials = self.experiment.system, []
+        for name in watched_services(system):
+            ends = system.replicas()[name][0], system.replicas()[name][-1]
+            actions = {key: each for key, each in system.services[name].actions.items() if not each.leave_out}
+            for (action, table), node in product(actions.items(), ends):
+                trials += [] if table.start else [Trial("leader" if table.leader_only else node, action)]
+            trials += [Trial(node, points=(ANY_MOMENT,)) for node in ends]
+        return [Trial(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth), *trials]
+
+    def next_run(self) -> dict[Aim, Trial]:
+        """Return the trials of the next run, in their order. It is empty if the search is over."""
+        ways = self._ways()
+        first_visits = self._first_visits(ways)
+        open_aims = [aim for aim in self._aims(ways) if self._hits[aim] or self._misses[aim] < MAX_MISSES]
+        aims = [aim for aim in open_aims if self._rank(aim) is Rank.FIRST and self._attempts(aim) < first_visits]
+        if self.is_thorough and not aims:
+            aims = open_aims
+        aims.sort(key=lambda aim: (self._attempts(aim), self._rank(aim), aim.point.step.is_recovery))
+        limit = self.max_trials or (sys.maxsize if self.is_thorough else MAX_FIRST_TRIALS)
+        aims = aims[: min(TRIALS_PER_RUN, max(0, limit - self.trial_count))]
+
+        # A step may come only once in the life of a cluster, such as the creation of its first snapshot.
+        needs_fresh = [aim for aim in aims if self._needs_fresh_cluster(aim, ways[aim.point])]
+        chosen = [*needs_fresh[:1], *(aim for aim in aims if aim not in needs_fresh)]
+        return {aim: self._trial(aim, ways[aim.point]) for aim in chosen}
+
+    def learn(self, recording: Recording, aims: Sequence[Aim] = ()) -> list[int]:
+        """Note what a run has seen, and which of its aims it has hit. Return their numbers, from 1."""
+        self._sightings += _sightings_of(recording)
+        self._unseen_writes |= {(each.mechanism, each.path) for each in events_of(recording, WritesUnseen)}
+        applied = {row.name: row.fault for row in recording.faults if row.phase == "applied"}
+        hit_numbers = []
+        for aim, end in zip(aims, events_of(recording, StepEnded), strict=False):
+            crash = applied.get(end.fault)
+            self.trial_count += 1
+            if not isinstance(crash, Crash):
+                self._misses[aim] += 1
+                continue
+            hit_numbers.append(end.number)
+            if aim.is_power_cut and crash.disk != POWER_CUT:  # The run has put a kill in its place.
+                self._can_cut_power = False
+            self._hits[aim._replace(is_power_cut=aim.is_power_cut and self._can_cut_power)] += 1
+        return hit_numbers
+
+    def progress(self) -> str:
+        """Return a phrase such as "10 of 24 tried so far"."""
+        points = [point for point in self._ways() if self.is_thorough or not point.step.only_changes_content]
+        return f"{len(self._tried_points().intersection(points))} of {len(points)} tried so far"
+
+    # Choosing trials.
+
+    def _ways(self) -> dict[Point, list[_Sighting]]:
+        """Return each point with the ways that have led to it, the shortest first."""
+        system = self.experiment.system
+        services = {node: name for name in watched_services(system) for node in system.replicas()[name]}
+        names = FileNames(each.event for each in self._sightings)
+        ways: dict[Point, list[_Sighting]] = defaultdict(list)
+        for sighting in sorted(self._sightings, key=lambda each: (len(each.way.points), bool(each.way.action))):
+            event, way = sighting
+            if event.node in services and len(way.points) < MAX_CRASHES_IN_CHAIN:
+                for side in ("pre", "post"):
+                    action = "" if way.points else way.action
+                    ways[Point(services[event.node], names.general(event.step), side, action)].append(sighting)
+        # After a crash, a node takes the steps of the load and of an action again. That makes no new points.
+        direct = {point.step for point, each in ways.items() if not each[0].way.points}
+        return {point: each for point, each in ways.items() if not (each[0].way.points and point.step in direct)}
+
+    def _aims(self, points: Iterable[Point]) -> Iterator[Aim]:
+        peers = failover_peers(self.experiment)
+        may_cut_power = self._can_cut_power and "no-fsync" not in self.experiment.expect.promises
+        for point in points:
+            is_peer = len(peers) % 2 == 1 and peers[0] in self.experiment.system.replicas()[point.service]
+            for is_power_cut, sole_copy in product((False, True)[: 1 + may_cut_power], (False, True)[: 1 + is_peer]):
+                if is_power_cut or point.step.call != "sync":  # To a kill, a sync makes no difference.
+                    yield Aim(point, is_power_cut, sole_copy)
+
+    def _rank(self, aim: Aim) -> Rank:
+        """A trial with the sole copy takes several times as long, so at first only a rename or a removal gets one."""
+        step = aim.point.step
+        if step.only_changes_content:
+            return Rank.CONTENT
+        if aim.is_power_cut:
+            return Rank.POWER_CUT
+        is_promising = aim.point.side == "post" and step.call != "create" and not step.is_recovery
+        return Rank.SOLE_COPY if aim.sole_copy and not is_promising else Rank.FIRST
+
+    def _first_visits(self, points: Iterable[Point]) -> int:
+        return 2 if sum(not point.step.only_changes_content for point in points) <= FEW_POINTS else 1
+
+    def _attempts(self, aim: Aim) -> int:
+        """A miss counts only after a hit. Before that, the aim keeps its turn until it is given up."""
+        return self._hits[aim] and self._hits[aim] + self._misses[aim]
+
+    def _needs_fresh_cluster(self, aim: Aim, ways: list[_Sighting]) -> bool:
+        is_of_load = not (ways[0].way.points or ways[0].way.action)
+        return is_of_load and (self._misses[aim] > 0 or all(each.event.count == 1 for each in ways))
+
+    def _trial(self, aim: Aim, ways: list[_Sighting]) -> Trial:
+        """Return a trial for an aim. Each further attempt takes another way, node or pass of the point, if it can."""
+        options = list(dict.fromkeys(each.way for each in ways))
+        if not self._misses[aim]:
+            options = [each for each in options if len(each.points) == len(options[0].points)]
+        way = options[(self._hits[aim] + self._misses[aim]) % len(options)]
+        if all(each.event.is_leader for each in ways) and not way.points:
+            way = way._replace(target="leader")
+        passes = max(each.event.count for each in ways) if self.is_thorough and self._hits[aim] else 1
+        return way._replace(
+            points=(*way.points, aim.point.name),
+            is_power_cut=aim.is_power_cut or way.is_power_cut,
+            sole_copy=aim.sole_copy,
+            nth=self.random.randint(1, min(passes, MAX_NTH)),
+        )
+
+    # What was covered.
+
+    def _tried_points(self) -> set[Point]:
+        return {aim.point for aim, count in self._hits.items() if count}
+
+    def notes(self) -> Iterator[str]:
+        """Yield which points were tried, which were not and why, and what may have had no points at all."""
+        points, tried = list(self._ways()), self._tried_points()
+        if hit := [point for point in points if point in tried]:
+            crashes = self._hits.total()
+            kinds = {
+                "power cuts": sum(count for aim, count in self._hits.items() if aim.is_power_cut),
+                "with the sole copy": sum(count for aim, count in self._hits.items() if aim.sole_copy),
+            }
+            of_which = ", ".join(f"{count} {kind}" for kind, count in kinds.items() if count)
+            yield (
+                f"Crashed at {len(hit)} {plural(len(hit), 'point')}, {crashes} {plural(crashes, 'time')}"
+                f"{of_which and f' ({of_which})'}, just before and just after these calls:"
+            )
+            yield from (f"- {line}" for line in self._by_file(hit))
+
+        untried = [point for point in points if point not in tried]
+        missed = [point for point in untried if any(aim.point == point for aim in +self._misses)]
+        of_content = [point for point in untried if point not in missed and point.step.only_changes_content]
+        reasons = {
+            "because they did not come again": missed,
+            "for lack of time": [point for point in untried if point not in (*missed, *of_content)],
+        }
+        for reason, each in reasons.items():
+            if each:
+                yield f"Seen but not tried, {reason}:"
+                yield from (f"- {line}" for line in self._by_file(each))
+        if of_content:
+            files = abbreviate(sorted({point.step.path for point in of_content}))
+            yield f"Seen but not tried: {len(of_content)} points at writes and syncs of {files}. They need more --time."
+        if points and not any(aim.is_power_cut for aim in +self._hits):
+            why = (
+                "They need more --time"
+                if any(aim.is_power_cut for aim in self._aims(points))
+                else "The default plan has none either"
+            )
+            yield f"Not tried: power cuts at these points. {why}."
+        yield from self._blind_spots(points)
+
+    def _by_file(self, points: Sequence[Point]) -> Iterator[str]:
+        """Yield a line for each file, such as "log: truncate; in the recovery: create:post, rename to log.old"."""
+        files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+        has_services = len(self.experiment.system.services) > 1
+        for point in sorted(points, key=lambda each: (each.step.is_recovery, each.action)):
+            step = point.step
+            call = f"{step.call} to {step.new_path}" if step.new_path else step.call
+            if point._replace(side="post" if point.side == "pre" else "pre") not in points:
+                call += " (only before)" if point.side == "pre" else " (only after)"
+            occasion = "in the recovery: " if step.is_recovery else point.action and f'in "{point.action}": '
+            files[f"{step.path} of {point.service}" if has_services else step.path][occasion].append(call)
+        for file, occasions in sorted(files.items()):
+            texts = (occasion + ", ".join(dict.fromkeys(calls)) for occasion, calls in occasions.items())
+            yield f"{file}: {'; '.join(texts)}"
+
+    def _blind_spots(self, points: Sequence[Point]) -> Iterator[str]:
+        paths: dict[str, list[str]] = defaultdict(list)
+        for mechanism, path in sorted(self._unseen_writes):
+            paths[mechanism] += [path] * bool(path)
+        for mechanism, files in paths.items():
+            what = f"writes to {abbreviate(files)}" if files else "what the service may do to its files"
+            yield f"Not seen: {what} through {mechanism}, because that takes no call at which chaosctl could crash it."
+        if not points:
+            yield "No crash point was found, because chaosctl saw no call that changes a file in {data}."
+        elif all(each.step.is_recovery or each.step.call in ("create", "write", "sync") for each in points):
+            yield (
+                "chaosctl saw no file renamed, truncated or removed while the service ran. If it takes snapshots or "
+                "compacts its files, declare an action for that, or lower its threshold to a few hundred writes."
+            )
+
+
+def _sightings_of(recording: Recording) -> Iterator[_Sighting]:
+    """Yield each step that a node took after the setup, with the faults at that node which came before it."""
+    steps = recorded_steps(recording)
+    for event in (each for each in events_of(recording, FileStepSeen) if each.time > 0):
+        latest = next((step for step in reversed(steps) if step.faults[0].start_ns <= event.time), None)
+        faults = [
+            each.row.fault
+            for each in (latest.faults if latest else ())
+            if each.start_ns <= event.time and event.node in each.row.targets
+        ]
+        crashes = [each for each in faults if isinstance(each, Crash)]
+        points = tuple(each.file_point for each in crashes) or (ANY_MOMENT,) * event.step.is_recovery
+        action = next((each for each in faults if isinstance(each, Operator)), None)
+        is_power_cut = any(each.disk == POWER_CUT for each in crashes)
+        yield _Sighting(event, Trial(event.node, action.command if action else "", points, is_power_cut))
+
+
+class FileNames:
+    """Learns which parts of the names in a data folder a program makes up, so that its points are finite, and recur.
+
+    A number is such a part in any case. Other parts show in a *family*: names of one length in one folder that were
+    each created only once, as those of `mkstemp` are, or of which there are many, as of the shards "0a" to "ff".
+    """
+
+    def __init__(self, events: Iterable[FileStepSeen]) -> None:
+        creations: Counter[str] = Counter()
+        siblings: dict[tuple[int, int], dict[str, str]] = defaultdict(dict)  # By depth and length: a sample of each.
+        for event in events:
+            step = event.step
+            if step.call == "create":
+                creations[NUMBER.sub("#", os.path.basename(step.path))] += 1
+            for path in filter(None, (step.path, step.new_path)):
+                for depth, name in enumerate(path.split("/")):
+                    siblings[depth, len(name)][NUMBER.sub("#", name)] = name
+
+        self._patterns: dict[tuple[int, str], str] = {}
+        for (depth, _length), samples in siblings.items():
+            fleeting = [name for name in samples if creations[name] == 1]
+            lasting = [name for name in samples if creations[name] != 1]
+            for family, minimum in ((fleeting, 2), (lasting, MIN_FAMILY)):
+                if len(family) >= minimum:
+                    pattern = _pattern_of([samples[name] for name in family])
+                    self._patterns |= {(depth, name): pattern for name in family}
+
+    def general(self, step: FileStep) -> FileStep:
+        """Return the step with wildcards in place of all that is made up."""
+        return step._replace(path=self._general_path(step.path), new_path=self._general_path(step.new_path))
+
+    def _general_path(self, path: str) -> str:
+        names = enumerate(NUMBER.sub("#", name) for name in path.split("/"))
+        return "/".join(self._patterns.get((depth, name), name) for depth, name in names)
+
+
+def _pattern_of(names: list[str]) -> str:
+    """Return what names of one length have in common: "tmp?????.db" for "tmpa8x_k.db" and "tmpzq11c.db"."""
+    prefix = os.path.commonprefix(names)  # noqa: RUF071 - characters are meant.
+    suffix = os.path.commonprefix([name[::-1] for name in names])[::-1]  # noqa: RUF071
+    return NUMBER.sub("#", prefix) + "?" * (len(names[0]) - len(prefix) - len(suffix)) + NUMBER.sub("#", suffix)

@@ -1,0 +1,175 @@
+"""Runs a step that crashes a node at points of its file handling (`node/file_points.py`).
+
+Such a step is a *chain* of faults at one node: perhaps an action, and then crashes. Each point is armed before the
+fault in front of it takes its course, so a crash can hit that action, or the recovery from that crash. Meanwhile
+clients write as fast as the system answers, because most programs take a snapshot after a number of writes.
+
+Replicas repair what one of them has lost, and so would hide its bug. With `sole_copy`, they cannot:
+
+    n1   |── down, and misses the writes ──|──── starts ────|
+    n2   ────────── acknowledges ──────────|───── down ─────┼──── starts
+    n3   ────────── acknowledges ──────────✗──── starts ────|
+                                         point          clients read
+
+n1 and n3 are a majority, which promises to have every acknowledged write. Only n3 can keep that promise.
+"""
+
+from dataclasses import dataclass
+from itertools import cycle
+
+from chaosctl.analysis.history.event_types.runner import NotTried
+from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.faults.node_faults import Crash, Operator
+from chaosctl.faults.plan import PlannedFault
+from chaosctl.faults.schedule import Schedule
+from chaosctl.node.file_points import RECOVERY
+from chaosctl.node.pattern import majority
+from chaosctl.runner.prober import PARALLEL_PROBES
+from chaosctl.runner.recording.clock import POLL_NS
+from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.deployment.majority import Majority
+from chaosctl.services.experiment.step import Step
+from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
+
+POINT_WAIT_NS = 8 * NS_PER_S
+"""How long an `adaptive` crash waits for its point. Any other one waits for `recovery_timeout`."""
+
+NEW_KEYS_NS = NS_PER_S
+"""How often clients take new keys meanwhile. A program may create a file for each, and compacts only what is old."""
+
+MAX_RETURN_NS = 10 * NS_PER_S
+"""How long the new majority may take to start, and then to serve. Some systems do neither until all nodes have met."""
+
+
+@dataclass
+class PointStep:
+    """One such step, with the parts of its run."""
+
+    step: Step
+    schedule: Schedule
+    recovery: Recovery
+    majority: Majority
+
+    def __post_init__(self) -> None:
+        recovery = self.recovery
+        self._clients, self._workload, self._members = recovery.clients, recovery.workload, recovery.members
+        self._clock, self._journal = recovery.clock, recovery.journal
+
+    async def run(self) -> None:
+        """Apply the faults, and return when all nodes are starting again."""
+        nodes = self.schedule.resolve(self.step.fault.target or [])
+        faults = [fault.model_copy(update={"target": nodes}) for fault in self.step.faults]
+        # A queue keeps its messages, but clients that keep their lock would make the service write nothing.
+        self._workload.is_holding = not self._workload.exclusive
+        laggards, witnesses = self._other_replicas(nodes)
+        lag = self._take_away(laggards, "lagging")
+        if lag:
+            await self._wait_for_majority()
+
+        crashed = absence = None
+        for before, crash in zip([None, *faults], faults, strict=False):
+            if not isinstance(crash, Crash):
+                continue
+            planned = await self._crash(crash, before, crashed)
+            if not planned.occurrence_count:
+                break
+            crashed = planned
+            if lag and not absence:
+                self._members.may_fail_to_start_until_ns = END_OF_TIME
+                absence = self._take_away(witnesses, "absent")
+                self.schedule.end_hold(lag)
+        self._workload.is_holding = True
+        await self._restart(crashed)
+        if lag:  # It is still active if the point has not come.
+            self.schedule.end_hold(lag)
+        if absence:
+            await self._clock.wait_while(self._members.is_any_starting, timeout_ns=MAX_RETURN_NS)
+            await self._wait_until_served()
+            await self.read_everything()
+            self.schedule.end_hold(absence)
+            self._members.may_fail_to_start_until_ns = self._clock.now_ns() + MAX_RETURN_NS
+        await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
+
+    async def read_everything(self) -> None:
+        """Read all data through the nodes that are up. A snapshot or a compaction may lose the oldest of it."""
+        for read in Workload.read_back(self._workload):  # A subclass reads only what was set aside last.
+            if read.node is None or self._members.by_name[read.node].state == "up":
+                self._clients.send_probe(read, self._workload.nodes[0], to_any_node=read.node is None)
+                await self._clock.wait_while(
+                    lambda: self._clients.pending_probes >= PARALLEL_PROBES, poll_ns=POLL_NS // 10
+                )
+        await self._clients.finish_probes()
+
+    async def _crash(self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None) -> PlannedFault:
+        """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
+        if not crash.file_point:  # It only brings about a recovery, which should find something to recover.
+            self._write()
+            await self._clients.finish_probes()
+        planned = self.schedule.add(crash, has_timer=False)
+        await self._restart(crashed)
+        if isinstance(before, Operator):
+            self.schedule.add(before)
+
+        members = self._members
+        timeout_ns = POINT_WAIT_NS if crash.adaptive else self.recovery.timeout_ns
+        self._journal.activity.wait_for(f'the point "{crash.file_point}"', timeout_ns)
+        await self._clock.wait_while(
+            lambda: members.is_any_starting() and not planned.occurrence_count and bool(crashed)
+        )
+        deadline_ns = self._clock.now_ns() + (0 if crash.file_point.startswith(RECOVERY) else timeout_ns)
+        new_keys_ns = self._clock.now_ns()
+        while not (planned.occurrence_count or members.has_lost_node) and self._clock.now_ns() < deadline_ns:
+            if self._clock.now_ns() >= new_keys_ns:
+                self._workload.set_data_aside()
+                new_keys_ns += NEW_KEYS_NS
+            self._write()
+            await self._clock.sleep(POLL_NS)
+        self.schedule.withdraw(planned)
+        return planned
+
+    async def _restart(self, crashed: PlannedFault | None) -> None:
+        if crashed and crashed.active_count:
+            length = crashed.fault.length()
+            await self._clock.sleep(to_ns(length.high) if length else 0)
+            self.schedule.end_hold(crashed)
+
+    def _write(self) -> None:
+        """Keep as many writes under way as a small listen queue can take."""
+        count = PARALLEL_PROBES - self._clients.pending_probes
+        if count > 0:
+            random, nodes = self.recovery.random, self._workload.nodes
+            live = [node for node in random.sample(nodes, len(nodes)) if self._members.is_live(node)]
+            for write, node in zip(self._workload.last_writes(count, random), cycle(live)):
+                self._clients.send_probe(write, node, to_any_node=True)
+
+    # The sole copy.
+
+    def _other_replicas(self, nodes: list[str]) -> tuple[list[str], list[str]]:
+        """Return the minority that misses the writes, and the rest. A leader stays at first, to save an election."""
+        if not any(isinstance(fault, Crash) and fault.sole_copy for fault in self.step.faults):
+            return [], []
+        peers, leaders = self.majority.peers, self._members.leaders()
+        if len(nodes) != 1 or nodes[0] not in peers:
+            self._journal.event(NotTried, fault=f"sole_copy of {self.step.name}", why="its target is not one replica")
+            return [], []
+        others = sorted((node for node in peers if node not in nodes), key=leaders.__contains__)
+        count = len(peers) - majority(len(peers))
+        return others[:count], others[count:]
+
+    def _take_away(self, nodes: list[str], role: str) -> PlannedFault | None:
+        return self.schedule.add(Crash(name=f"{self.step.name}-{role}", target=[*nodes])) if nodes else None
+
+    async def _wait_for_majority(self) -> None:
+        await self.majority.wait_for_leader()
+        await self.majority.wait_for_answer()
+
+    async def _wait_until_served(self) -> None:
+        """Wait until reads are answered. They are all that can show the loss, and writes could only hide it."""
+        tally = self._clients.tally
+        await self._clients.finish_earlier_operations()
+        enough = tally.answered + PARALLEL_PROBES
+        self._journal.activity.wait_for("the other majority to serve", MAX_RETURN_NS)
+        await self._clock.wait_while(
+            lambda: tally.answered < enough and not self._members.has_lost_node, timeout_ns=MAX_RETURN_NS
+        )

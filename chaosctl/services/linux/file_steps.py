@@ -1,0 +1,129 @@
+"""Tells which step a waiting system call of a program is about to take in its data folder.
+
+A program can also write without a call that names the file: through a shared mapping, `io_submit` or io_uring. We see
+only that it prepares one of these, and reports say so.
+"""
+
+import os
+import struct
+from typing import NamedTuple
+
+from chaosctl.node.file_points import FileCall, FileStep
+from chaosctl.services.linux.call_filter import INT_MASK, OPEN_CHANGES, Call
+from chaosctl.services.linux.disk_errors import FAILING_CALLS, SPACE_CALLS, path_of
+
+AT_FDCWD = -100 & INT_MASK
+MAX_PATH_BYTES = 4096
+
+OUTSIDE = "*"
+"""Stands for the other end of a rename into or out of the data folder."""
+
+DELETED = " (deleted)"
+"""Linux appends this to the path of an open file that has no name. No crash can leave such a file behind."""
+
+
+class _PathArgument(NamedTuple):
+    """Which arguments of a call have a path, and the descriptor of the folder to which that is relative."""
+
+    path: int
+    folder: int | None = None
+
+
+_FIRST, _AT_FIRST, _AT_THIRD = _PathArgument(0), _PathArgument(1, folder=0), _PathArgument(3, folder=2)
+
+_OPENS = {"open": _FIRST, "creat": _FIRST, "openat": _AT_FIRST, "openat2": _AT_FIRST}
+_CREATIONS = {
+    "mkdir": _FIRST,
+    "mkdirat": _AT_FIRST,
+    "link": _PathArgument(1),
+    "linkat": _AT_THIRD,
+    "symlink": _PathArgument(1),
+    "symlinkat": _PathArgument(2, folder=1),
+}
+_REMOVALS = {"unlink": _FIRST, "rmdir": _FIRST, "unlinkat": _AT_FIRST}
+_RENAMES = {
+    "rename": (_FIRST, _PathArgument(1)),
+    "renameat": (_AT_FIRST, _AT_THIRD),
+    "renameat2": (_AT_FIRST, _AT_THIRD),
+}
+_QUEUES = {"io_setup": "io_submit", "io_uring_setup": "io_uring"}
+
+STEP_CALLS = FAILING_CALLS.union(_OPENS, _CREATIONS, _REMOVALS, _RENAMES, _QUEUES, ("truncate", "ftruncate", "mmap"))
+
+
+class UnseenWrites(NamedTuple):
+    """A way to write that takes no call which we could hold."""
+
+    mechanism: str
+    path: str = ""
+    """Empty if it may be used for any file."""
+
+
+def step_of(call: Call, data_folder: str) -> FileStep | UnseenWrites | None:
+    """Return what one of the `STEP_CALLS` is about to do. None if it changes nothing in this folder, a real path.
+
+    Raises PermissionError if the process hides its memory or its files, and another OSError if the call is invalid.
+    """
+    if call.name in _QUEUES:
+        return UnseenWrites(_QUEUES[call.name])
+    if call.name == "mmap":
+        path = _inside(os.readlink(f"/proc/{call.thread_id}/fd/{call.arguments[4] & INT_MASK}"), data_folder)
+        return UnseenWrites("mmap", path) if path else None
+    if call.name in _RENAMES:
+        old, new = (_read_path(call, argument) for argument in _RENAMES[call.name])
+        path, new_path = _inside(old, data_folder), _inside(new, data_folder)
+        is_step = (path or new_path) and os.path.lexists(old)
+        return FileStep("rename", path or OUTSIDE, new_path or OUTSIDE) if is_step else None
+
+    kind, full_path = _change_of(call)
+    path = _inside(full_path, data_folder)
+    return FileStep(kind, path) if kind and path else None
+
+
+def _change_of(call: Call) -> tuple[FileCall | None, str]:
+    """Return what a call does to which file. Many programs create a folder that they have, or remove a missing file."""
+    if call.name in _OPENS:
+        flags = _open_flags(call)
+        path = os.path.realpath(_read_path(call, _OPENS[call.name])) if flags & OPEN_CHANGES else ""
+        if not os.path.exists(path):
+            return "create" if flags & os.O_CREAT else None, path
+        return "truncate" if flags & os.O_TRUNC and not flags & os.O_EXCL else None, path
+    if call.name in _CREATIONS:
+        path = _read_path(call, _CREATIONS[call.name])
+        return None if os.path.lexists(path) else "create", path
+    if call.name in _REMOVALS:
+        path = _read_path(call, _REMOVALS[call.name])
+        return "unlink" if os.path.lexists(path) else None, path
+    if call.name == "truncate":
+        return "truncate", os.path.realpath(_read_path(call, _FIRST))
+    return "truncate" if call.name == "ftruncate" else "write" if call.name in SPACE_CALLS else "sync", path_of(call)
+
+
+def _open_flags(call: Call) -> int:
+    if call.name == "creat":
+        return OPEN_CHANGES
+    argument = call.arguments[_OPENS[call.name].path + 1]
+    return struct.unpack("=Q", _read_memory(call, argument, 8))[0] if call.name == "openat2" else argument
+
+
+def _read_path(call: Call, argument: _PathArgument) -> str:
+    """Return an absolute path. A link at its end is not followed, because a rename or an unlink affects the link."""
+    name = os.fsdecode(_read_memory(call, call.arguments[argument.path], MAX_PATH_BYTES).partition(b"\0")[0])
+    if not os.path.isabs(name):
+        folder_fd = AT_FDCWD if argument.folder is None else call.arguments[argument.folder] & INT_MASK
+        link = "cwd" if folder_fd == AT_FDCWD else f"fd/{folder_fd}"
+        name = os.path.join(os.readlink(f"/proc/{call.thread_id}/{link}"), name)
+    folder, last = os.path.split(name.rstrip("/"))
+    return os.path.normpath(os.path.join(os.path.realpath(folder), last))
+
+
+def _read_memory(call: Call, address: int, length: int) -> bytes:
+    with open(f"/proc/{call.thread_id}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), length, address)
+
+
+def _inside(path: str, folder: str) -> str:
+    """Return a path relative to a folder, which is itself ".". Empty if it is not in there."""
+    if not f"{path}/".startswith(f"{folder}/") or path.endswith(DELETED):
+        return ""
+    return os.fsencode(path[len(folder) + 1 :]).decode(errors="replace") or "."
