@@ -194,7 +194,7 @@ class Recovery:
         # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
         # block the recovery. So we read back again for as long as something fails.
         while True:
-            await self._read_back(deadline_ns)
+            await self.read_back(deadline_ns)
             self.workload.is_holding = False
             unserved = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
             if not unserved or self.clock.now_ns() >= deadline_ns:
@@ -206,10 +206,12 @@ class Recovery:
         routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
         return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
 
-    async def _read_back(self, deadline_ns: int) -> None:
+    async def read_back(self, deadline_ns: int) -> None:
         """Send `Workload.read_back` to the nodes that serve: a few at a time, and all at once after the deadline."""
         nodes = self.health.serving_nodes() or self.workload.nodes
         for operation, node in zip(self.workload.read_back(), cycle(nodes)):
+            if operation.node and not self.members.is_live(operation.node):
+                continue
             self.clients.send_probe(operation, node)
             await self.clock.wait_while(
                 lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns

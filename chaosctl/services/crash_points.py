@@ -31,6 +31,7 @@ from chaosctl.node.file_points import NUMBER, FileStep
 from chaosctl.services.experiment.connections import failover_peers
 from chaosctl.services.experiment.left_out import watched_services
 from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.step import NEVER
 from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, rounded
 from chaosctl.support.text import abbreviate, plural
 
@@ -52,9 +53,6 @@ DOWN_S = 0.05
 
 MIN_FAMILY = 6
 """So many names of one length in one folder are made up by the program, and count as one."""
-
-NEVER = When(point="write *:pre", nth=10**9)
-"""A crash that waits for this makes clients write, for as long as any trial would wait for its point."""
 
 ANY_MOMENT = ""
 
@@ -216,12 +214,17 @@ class PointSearch:
 
     def _aims(self, points: Iterable[Point]) -> Iterator[Aim]:
         peers = failover_peers(self.experiment)
-        may_cut_power = self._can_cut_power and "no-fsync" not in self.experiment.expect.promises
+        may_cut_power = not self._why_no_power_cuts()
         for point in points:
             is_peer = len(peers) % 2 == 1 and peers[0] in self.experiment.system.replicas()[point.service]
             for is_power_cut, sole_copy in product((False, True)[: 1 + may_cut_power], (False, True)[: 1 + is_peer]):
                 if is_power_cut or point.step.call != "sync":  # To a kill, a sync makes no difference.
                     yield Aim(point, is_power_cut, sole_copy)
+
+    def _why_no_power_cuts(self) -> str:
+        if "no-fsync" in self.experiment.expect.promises:
+            return 'the file says promise = "no-fsync"'
+        return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
 
     def _rank(self, aim: Aim) -> Rank:
         """A trial with the sole copy takes several times as long, so at first only a rename or a removal gets one."""
@@ -296,12 +299,7 @@ class PointSearch:
             files = abbreviate(sorted({point.step.path for point in of_content}))
             yield f"Seen but not tried: {len(of_content)} points at writes and syncs of {files}. They need more --time."
         if points and not any(aim.is_power_cut for aim in +self._hits):
-            why = (
-                "They need more --time"
-                if any(aim.is_power_cut for aim in self._aims(points))
-                else "The default plan has none either"
-            )
-            yield f"Not tried: power cuts at these points. {why}."
+            yield f"Not tried: power cuts at these points ({self._why_no_power_cuts() or 'they need more --time'})."
         yield from self._blind_spots(points)
 
     def _by_file(self, points: Sequence[Point]) -> Iterator[str]:

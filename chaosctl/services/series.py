@@ -22,7 +22,6 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.load import DRAWN_FAULTS
 from chaosctl.experiment.model import GENERATED, Threshold
@@ -30,6 +29,7 @@ from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.file_points import describe_point
 from chaosctl.node.seeds import random_stream
+from chaosctl.reports.details.harm import blamed_faults
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.steps import ineffective_faults
@@ -296,10 +296,7 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
 
 def _blamed_step(run: RunResult) -> int | None:
     """Return the number of the step that the report blames, or else of the last one that ran; None if none did."""
-    failed = {name: check for name, check in run.verdict.checks.items() if check.result == "fail"}
-    shown = in_report_order(failed, run.plan.experiment.expect.violates)[:1]
-    occurrences = {occurrence for name in shown for each in failed[name].evidence for occurrence in each.faults}
-    starts_ns = [row.time for row in run.recording.faults if row.phase == "applied" and row.occurrence in occurrences]
+    starts_ns = [fault.start_ns for fault in blamed_faults(read_run(run.folder))] if run.folder else []
     step_ends = events_of(run.recording, StepEnded)
     if not starts_ns:
         return step_ends[-1].number if step_ends and run.recording.complete else None

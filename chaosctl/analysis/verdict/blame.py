@@ -109,10 +109,10 @@ def damage_seen_ns(result: CheckResult, recording: Recording) -> int | None:
 
 
 def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
-    """Return when a client got the wrong answer that the check cites. Final reads, after all faults, do not tell."""
-    if result.contradiction is not None:
-        wrong = (call for call in calls_of(recording) if call.invoked.index == result.contradiction.stuck)
-        return next((call.ended_ns for call in wrong if not call.invoked.final), None)
+    """Return when the answers that the check cites had become wrong. Final reads, after all faults, do not tell."""
+    if result.contradiction is not None:  # The operation that it blames may have been valid until this later answer.
+        last = (call for call in calls_of(recording) if call.last.index == result.contradiction.until)
+        return next((call.ended_ns for call in last if not call.invoked.final), None)
     times_ns = [evidence.time_ns for evidence in result.evidence if evidence.time_ns is not None]
     if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
         return max(times_ns)

@@ -153,25 +153,31 @@ def _when_lost(run: StoredRun) -> str:
 
 
 def file_call_sentences(run: StoredRun) -> Iterator[str]:
-    """Yield the last file calls before each crash at a point, of the blamed step or else of the first one."""
+    """Yield the chain of faults and the last file calls, if the step to blame crashed a real program at a point.
+
+    If only the final reads show the damage, they are those of the first such step, provided that all are alike.
+    """
     recording = run.recording
+    faults = blamed_faults(run)
     at_points = [step.faults for step in recorded_steps(recording) if any(each.row.point for each in step.faults)]
-    faults = blamed_faults(run) or (at_points[0] if at_points else Phases.of(recording).faults)
-    crashes = [each.row for each in faults if each.row.is_crash_start]
-    if not any(row.fault.file_point for row in crashes):
+    if not faults and len({tuple(each.row.fault.file_point for each in step) for step in at_points}) == 1:
+        faults = at_points[0]
+    rows = [fault.row for fault in faults[:MAX_CHAIN]]
+    crashes = [(row, row.fault) for row in rows if isinstance(row.fault, Crash) and row.fault.file_point and row.point]
+    if not crashes:
         return
-    chain = (fault_clause(each.row, recording.info.nodes, NO_ROLES) for each in faults[:MAX_CHAIN])
-    yield f"The order of steps: {'; then '.join(chain)}."
-    for row in crashes[:MAX_CHAIN]:
-        passes = [
-            each for each in events_of(recording, PointReached) if each.node in row.targets and each.time <= row.time
-        ]
-        if row.point and row.fault.file_point and passes:
-            step, _, side = passes[-1].point.removeprefix(RECOVERY).rpartition(":")
-            kill = "POWER CUT" if isinstance(row.fault, Crash) and row.fault.disk == POWER_CUT else "KILL"
-            calls = [*passes[-1].file_calls, f"{kill} (before {step})" if side == "pre" else kill]
-            phase = " in its recovery" * passes[-1].point.startswith(RECOVERY)
-            yield f"The last file calls of {passes[-1].node}{phase}: {', '.join(calls)}."
+    chain = "; then ".join(fault_clause(row, recording.info.nodes, NO_ROLES) for row in rows)
+    yield f"The order of faults: {chain}."
+    for row, crash in crashes:
+        passes = (each for each in reversed(events_of(recording, PointReached)) if each.time <= row.time)
+        if reached := next((each for each in passes if each.node in row.targets), None):
+            step, _, side = reached.point.removeprefix(RECOVERY).rpartition(":")
+            kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
+            calls = [*reached.file_calls, f"{kill} (before {step})" if side == "pre" else kill]
+            phase = " in its recovery" * reached.point.startswith(RECOVERY)
+            yield f"The last file calls of {reached.node}{phase}: {', '.join(calls)}."
+        if crash.sole_copy:
+            yield f"Of the majority that returned first, only {name_nodes(row.targets)} had seen the last writes."
 
 
 def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:

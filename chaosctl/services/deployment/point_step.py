@@ -14,6 +14,7 @@ Replicas repair what one of them has lost, and so would hide its bug. With `sole
 n1 and n3 are a majority, which promises to have every acknowledged write. Only n3 can keep that promise.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import cycle
 
@@ -27,13 +28,17 @@ from chaosctl.node.pattern import majority
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recording.clock import POLL_NS
 from chaosctl.runner.recovery import Recovery
-from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.deployment.majority import Majority
 from chaosctl.services.experiment.step import Step
-from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 
 POINT_WAIT_NS = 8 * NS_PER_S
 """How long an `adaptive` crash waits for its point. Any other one waits for `recovery_timeout`."""
+
+BUSY_NS = 150 * NS_PER_MS
+"""How long clients write before an action or a plain crash, so that it finds work that is not finished."""
+
+MAX_ROUND_NS = 50 * NS_PER_MS
 
 NEW_KEYS_NS = NS_PER_S
 """How often clients take new keys meanwhile. A program may create a file for each, and compacts only what is old."""
@@ -63,7 +68,7 @@ class PointStep:
         # A queue keeps its messages, but clients that keep their lock would make the service write nothing.
         self._workload.is_holding = not self._workload.exclusive
         laggards, witnesses = self._other_replicas(nodes)
-        lag = self._take_away(laggards, "lagging")
+        lag = self._take_away(laggards, f"lag-before-{self.step.name}")
         if lag:
             await self._wait_for_majority()
 
@@ -77,54 +82,38 @@ class PointStep:
             crashed = planned
             if lag and not absence:
                 self._members.may_fail_to_start_until_ns = END_OF_TIME
-                absence = self._take_away(witnesses, "absent")
+                absence = self._take_away(witnesses, f"{self.step.name}-with-sole-copy")
                 self.schedule.end_hold(lag)
         self._workload.is_holding = True
         await self._restart(crashed)
         if lag:  # It is still active if the point has not come.
             self.schedule.end_hold(lag)
         if absence:
-            await self._clock.wait_while(self._members.is_any_starting, timeout_ns=MAX_RETURN_NS)
-            await self._wait_until_served()
-            await self.read_everything()
+            await self._read_from_other_majority()
             self.schedule.end_hold(absence)
             self._members.may_fail_to_start_until_ns = self._clock.now_ns() + MAX_RETURN_NS
         await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
 
-    async def read_everything(self) -> None:
-        """Read all data through the nodes that are up. A snapshot or a compaction may lose the oldest of it."""
-        for read in Workload.read_back(self._workload):  # A subclass reads only what was set aside last.
-            if read.node is None or self._members.by_name[read.node].state == "up":
-                self._clients.send_probe(read, self._workload.nodes[0], to_any_node=read.node is None)
-                await self._clock.wait_while(
-                    lambda: self._clients.pending_probes >= PARALLEL_PROBES, poll_ns=POLL_NS // 10
-                )
-        await self._clients.finish_probes()
-
     async def _crash(self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None) -> PlannedFault:
         """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
-        if not crash.file_point:  # It only brings about a recovery, which should find something to recover.
-            self._write()
-            await self._clients.finish_probes()
+        if not crash.file_point or isinstance(before, Operator):
+            await self._write_for(BUSY_NS)
         planned = self.schedule.add(crash, has_timer=False)
         await self._restart(crashed)
         if isinstance(before, Operator):
             self.schedule.add(before)
 
-        members = self._members
+        def is_over() -> bool:
+            return bool(planned.occurrence_count) or self._members.has_lost_node
+
         timeout_ns = POINT_WAIT_NS if crash.adaptive else self.recovery.timeout_ns
         self._journal.activity.wait_for(f'the point "{crash.file_point}"', timeout_ns)
-        await self._clock.wait_while(
-            lambda: members.is_any_starting() and not planned.occurrence_count and bool(crashed)
-        )
+        if crashed:
+            await self._clock.wait_while(lambda: self._members.is_any_starting() and not is_over())
         deadline_ns = self._clock.now_ns() + (0 if crash.file_point.startswith(RECOVERY) else timeout_ns)
-        new_keys_ns = self._clock.now_ns()
-        while not (planned.occurrence_count or members.has_lost_node) and self._clock.now_ns() < deadline_ns:
-            if self._clock.now_ns() >= new_keys_ns:
-                self._workload.set_data_aside()
-                new_keys_ns += NEW_KEYS_NS
-            self._write()
-            await self._clock.sleep(POLL_NS)
+        while not is_over() and self._clock.now_ns() < deadline_ns:
+            self._workload.set_data_aside()
+            await self._write_for(NEW_KEYS_NS, until=is_over)
         self.schedule.withdraw(planned)
         return planned
 
@@ -134,14 +123,19 @@ class PointStep:
             await self._clock.sleep(to_ns(length.high) if length else 0)
             self.schedule.end_hold(crashed)
 
-    def _write(self) -> None:
-        """Keep as many writes under way as a small listen queue can take."""
-        count = PARALLEL_PROBES - self._clients.pending_probes
-        if count > 0:
-            random, nodes = self.recovery.random, self._workload.nodes
+    async def _write_for(self, length_ns: int, until: Callable[[], bool] = lambda: False) -> None:
+        """Send rounds of writes. One that is held at the point keeps its place, and must not hold up the others."""
+        random, nodes = self.recovery.random, self._workload.nodes
+        end_ns = self._clock.now_ns() + length_ns
+        while self._clock.now_ns() < end_ns and not until():
             live = [node for node in random.sample(nodes, len(nodes)) if self._members.is_live(node)]
-            for write, node in zip(self._workload.last_writes(count, random), cycle(live)):
-                self._clients.send_probe(write, node, to_any_node=True)
+            if live and (count := PARALLEL_PROBES - self._clients.pending_probes) > 0:
+                for write, node in zip(self._workload.last_writes(count, random), cycle(live)):
+                    self._clients.send_probe(write, node, to_any_node=True)
+            await self._clock.sleep(POLL_NS)
+            await self._clock.wait_while(
+                lambda: self._clients.pending_probes > 0, timeout_ns=MAX_ROUND_NS, poll_ns=POLL_NS // 5
+            )
 
     # The sole copy.
 
@@ -157,19 +151,22 @@ class PointStep:
         count = len(peers) - majority(len(peers))
         return others[:count], others[count:]
 
-    def _take_away(self, nodes: list[str], role: str) -> PlannedFault | None:
-        return self.schedule.add(Crash(name=f"{self.step.name}-{role}", target=[*nodes])) if nodes else None
+    def _take_away(self, nodes: list[str], name: str) -> PlannedFault | None:
+        return self.schedule.add(Crash(name=name, target=[*nodes])) if nodes else None
 
     async def _wait_for_majority(self) -> None:
         await self.majority.wait_for_leader()
         await self.majority.wait_for_answer()
 
-    async def _wait_until_served(self) -> None:
-        """Wait until reads are answered. They are all that can show the loss, and writes could only hide it."""
+    async def _read_from_other_majority(self) -> None:
+        """Read the data back as soon as the nodes serve, because those that return later could repair the loss."""
         tally = self._clients.tally
+        self._journal.activity.wait_for("the other majority to serve", 2 * MAX_RETURN_NS)
+        await self._clock.wait_while(self._members.is_any_starting, timeout_ns=MAX_RETURN_NS)
         await self._clients.finish_earlier_operations()
         enough = tally.answered + PARALLEL_PROBES
-        self._journal.activity.wait_for("the other majority to serve", MAX_RETURN_NS)
         await self._clock.wait_while(
             lambda: tally.answered < enough and not self._members.has_lost_node, timeout_ns=MAX_RETURN_NS
         )
+        if tally.answered >= enough and self._workload.idempotent:  # A lock has no reads, and must stay held.
+            await self.recovery.read_back(self._clock.now_ns() + MAX_RETURN_NS)

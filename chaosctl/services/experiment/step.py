@@ -21,10 +21,14 @@ action, or the recovery from that crash. Such a *chain* may have more than two f
 from collections.abc import Sequence
 from typing import NamedTuple, cast
 
-from chaosctl.experiment.fault_table import FaultTable, fault_names
+from chaosctl.experiment.fault_table import FaultTable, When, fault_names
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
+from chaosctl.node.file_points import describe_point
+
+NEVER = When(point="write *:pre", nth=10**9)
+"""A crash that waits for this only makes clients write, for as long as any other one would wait for its point."""
 
 
 class Step(NamedTuple):
@@ -53,6 +57,14 @@ class Step(NamedTuple):
     def name(self) -> str:
         """That of its last fault, which is also the one that a report blames."""
         return self.faults[-1].name or ""
+
+    @property
+    def title(self) -> str:
+        """What the progress display calls it."""
+        last = self.faults[-1]
+        if last.when == NEVER:
+            return "only writes"
+        return f"{self.name} {describe_point(last.file_point)}" if self.is_chain else self.name
 
     @property
     def holds_syncs(self) -> bool:
