@@ -14,6 +14,7 @@ SCRIPTS = (
     "application",
     "compose",
     "search_time",
+    "crash_points",
     "etcd",
     "growth",
     "http_load",

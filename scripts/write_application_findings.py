@@ -38,6 +38,7 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
     control: list[str] = []
     installed_control: str = ""
     source: str = ""
+    tries: int = 1
 
     @property
     def installer(self) -> str:
@@ -70,10 +71,13 @@ def findings() -> dict[str, Finding]:
 def repeat(name: str, finding: Finding) -> list[str] | None:
     """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
     packages = finding.pip or finding.npm or finding.conda
-    verdict, sentences = _run(name, finding, packages)
-    shown = next((sentence for sentence in sentences if finding.shows in sentence), None)
-    if verdict != "fail" or shown is None:
+    found = []
+    for _ in range(finding.tries):
+        verdict, sentences = _run(name, finding, packages)
+        found += [sentence for sentence in sentences if verdict == "fail" and finding.shows in sentence][:1]
+    if not found:
         return None
+    shown = found[0] + f" Found in {len(found)} of {finding.tries} searches." * (finding.tries > 1)
     control = "none"
     if finding.control:
         if _run(name, finding, finding.control)[0] != "pass":
@@ -97,6 +101,10 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
         print(result.stderr.strip(), file=sys.stderr)
         return "error", []
     report: dict[str, Any] = json.loads(result.stdout)
+    if "groups" in report:  # The search of a service.
+        whys = [" ".join([group["why"], *group["details"]]) for group in report["groups"]]
+        whys = [re.sub(r" The last file calls.*", "", why) for why in whys]
+        report |= {"verdict": {0: "pass", 1: "fail"}.get(report["exit_code"], "unknown"), "why": " ".join(whys)}
     print(f"{report['verdict']}: {report['why']}", file=sys.stderr)
     details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]
     return report["verdict"], [*details, report["why"]]

@@ -34,7 +34,7 @@ def bench(monkeypatch):
 SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose", "search_time")]
 """The others are run by the tests of applications."""
 
-SLOW_SCRIPTS = ("growth", "election_timeout", "failure_detectors", "staleness")
+SLOW_SCRIPTS = ("crash_points", "growth", "election_timeout", "failure_detectors", "staleness")
 
 
 @pytest.mark.thorough

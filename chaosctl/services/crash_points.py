@@ -16,6 +16,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from functools import cached_property
 from itertools import product
 from random import Random
 from typing import NamedTuple
@@ -40,9 +41,6 @@ TRIALS_PER_RUN = 10
 
 MAX_FIRST_TRIALS = 150
 """Without `--time`, the search ends after so many trials, however many files a program has."""
-
-FEW_POINTS = 12
-"""So few points are visited twice even without `--time`. One crash may come just when there is nothing to lose."""
 
 MAX_MISSES = 2
 MAX_CRASHES_IN_CHAIN = 3
@@ -111,6 +109,11 @@ class Point(NamedTuple):
     def name(self) -> str:
         return self.step.point(self.side)
 
+    @property
+    def follows_removal(self) -> bool:
+        """Whether old data has just gone, so that all depends on what has taken its place."""
+        return self.side == "post" and self.step.call in ("truncate", "rename", "unlink")
+
 
 class Aim(NamedTuple):
     """A point, and how to crash there."""
@@ -157,9 +160,8 @@ class PointSearch:
     def next_run(self) -> dict[Aim, Trial]:
         """Return the trials of the next run, in their order. It is empty if the search is over."""
         ways = self._ways()
-        first_visits = self._first_visits(ways)
         open_aims = [aim for aim in self._aims(ways) if self._hits[aim] or self._misses[aim] < MAX_MISSES]
-        aims = [aim for aim in open_aims if self._rank(aim) is Rank.FIRST and self._attempts(aim) < first_visits]
+        aims = [aim for aim in open_aims if self._attempts(aim) < self._first_visits(aim)]
         if self.is_thorough and not aims:
             aims = open_aims
         aims.sort(key=lambda aim: (self._attempts(aim), self._rank(aim), aim.point.step.is_recovery))
@@ -213,13 +215,18 @@ class PointSearch:
         return {point: each for point, each in ways.items() if not (each[0].way.points and point.step in direct)}
 
     def _aims(self, points: Iterable[Point]) -> Iterator[Aim]:
-        peers = failover_peers(self.experiment)
         may_cut_power = not self._why_no_power_cuts()
         for point in points:
-            is_peer = len(peers) % 2 == 1 and peers[0] in self.experiment.system.replicas()[point.service]
+            is_peer = point.service == self._replicated_service
             for is_power_cut, sole_copy in product((False, True)[: 1 + may_cut_power], (False, True)[: 1 + is_peer]):
                 if is_power_cut or point.step.call != "sync":  # To a kill, a sync makes no difference.
                     yield Aim(point, is_power_cut, sole_copy)
+
+    @cached_property
+    def _replicated_service(self) -> str:
+        """The service whose nodes can get the sole copy, or "". With an even number, two majorities share two nodes."""
+        peers, replicas = failover_peers(self.experiment), self.experiment.system.replicas()
+        return next((name for name, nodes in replicas.items() if tuple(nodes) == peers and len(peers) % 2), "")
 
     def _why_no_power_cuts(self) -> str:
         if "no-fsync" in self.experiment.expect.promises:
@@ -227,17 +234,20 @@ class PointSearch:
         return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
 
     def _rank(self, aim: Aim) -> Rank:
-        """A trial with the sole copy takes several times as long, so at first only a rename or a removal gets one."""
+        """A trial with the sole copy takes several times as long, so at first only few points get one."""
         step = aim.point.step
         if step.only_changes_content:
             return Rank.CONTENT
         if aim.is_power_cut:
             return Rank.POWER_CUT
-        is_promising = aim.point.side == "post" and step.call != "create" and not step.is_recovery
-        return Rank.SOLE_COPY if aim.sole_copy and not is_promising else Rank.FIRST
+        is_first = not aim.sole_copy or (aim.point.follows_removal and not step.is_recovery)
+        return Rank.FIRST if is_first else Rank.SOLE_COPY
 
-    def _first_visits(self, points: Iterable[Point]) -> int:
-        return 2 if sum(not point.step.only_changes_content for point in points) <= FEW_POINTS else 1
+    def _first_visits(self, aim: Aim) -> int:
+        """One crash may come just when there is nothing to lose. A replica has the sole copy for its second one."""
+        if self._rank(aim) is not Rank.FIRST:
+            return 0
+        return 2 if aim.point.follows_removal and aim.point.service != self._replicated_service else 1
 
     def _attempts(self, aim: Aim) -> int:
         """A miss counts only after a hit. Before that, the aim keeps its turn until it is given up."""

@@ -1,4 +1,6 @@
-"""A key-value store with a log, and a snapshot after every 50 writes. Usage: store.py ADDRESS FOLDER [--log-last]
+"""A key-value store with a log, and a snapshot after every 50 writes.
+
+    store.py ADDRESS FOLDER [--log-last]
 
 The bug: it empties the log before the new snapshot is in place. With --log-last, it does that afterwards.
 """

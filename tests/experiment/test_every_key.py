@@ -282,7 +282,7 @@ EFFECTS = [
 
 ONLY_FOR_PROGRAMS = [
     *effects("faults[0].signal=TERM", "faults[0].kill_after=1s", "faults[0].until=takeover", given=(CRASH,)),
-    *effects("faults[0].disk=flip", "faults[0].file=log", given=(CRASH,)),
+    *effects("faults[0].disk=flip", "faults[0].file=log", "faults[0].sole_copy=true", given=(CRASH,)),
     *of_fault('kind = "pause", target = "leader"', "until=takeover"),
     *effects("faults[0].until=takeover", "faults[0].until=one-leader", "faults[0].adaptive=true", given=(SPLIT,)),
     *of_fault('kind = "partition", shape = "link", from = "leader", to = "follower"', "follower=2"),

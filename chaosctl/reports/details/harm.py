@@ -47,6 +47,9 @@ from chaosctl.support.units import NS_PER_MS
 MAX_CHAIN = 6
 """How many faults of one step a sentence names."""
 
+MAX_CALLS_CHARS = 400
+"""With long names, fewer file calls are listed, because the end of the sentence matters most."""
+
 LASTING_RISE = 3
 """Latency has stayed high if its median is this many times that before the faults."""
 
@@ -174,6 +177,8 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
             step, _, side = reached.point.removeprefix(RECOVERY).rpartition(":")
             kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
             calls = [*reached.file_calls, f"{kill} (before {step})" if side == "pre" else kill]
+            while len(", ".join(calls)) > MAX_CALLS_CHARS and calls[2:]:
+                del calls[0]
             phase = " in its recovery" * reached.point.startswith(RECOVERY)
             yield f"The last file calls of {reached.node}{phase}: {', '.join(calls)}."
         if crash.sole_copy:

@@ -36,12 +36,13 @@ POINT_WAIT_NS = 8 * NS_PER_S
 """How long an `adaptive` crash waits for its point. Any other one waits for `recovery_timeout`."""
 
 BUSY_NS = 150 * NS_PER_MS
-"""How long clients write before an action or a plain crash, so that it finds work that is not finished."""
+"""How long clients write before a step, so that it finds keys to overwrite and work that is not finished."""
 
 MAX_ROUND_NS = 50 * NS_PER_MS
 
-NEW_KEYS_NS = NS_PER_S
-"""How often clients take new keys meanwhile. A program may create a file for each, and compacts only what is old."""
+FIRST_KEYS_NS, KEYS_GROWTH = 30 * NS_PER_MS, 1.5
+"""While they wait for a point, clients take new keys after this time, and then after ever longer ones. The crash thus
+finds data of each age that no later write hides, and a long wait still uses few keys."""
 
 MAX_RETURN_NS = 10 * NS_PER_S
 """How long the new majority may take to start, and then to serve. Some systems do neither until all nodes have met."""
@@ -55,6 +56,8 @@ class PointStep:
     schedule: Schedule
     recovery: Recovery
     majority: Majority
+    is_first: bool
+    """The first step of a run arms its point before clients write fast, because some points come only once."""
 
     def __post_init__(self) -> None:
         recovery = self.recovery
@@ -96,7 +99,7 @@ class PointStep:
 
     async def _crash(self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None) -> PlannedFault:
         """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
-        if not crash.file_point or isinstance(before, Operator):
+        if not crashed and not (self.is_first and self.step.fault.file_point):
             await self._write_for(BUSY_NS)
         planned = self.schedule.add(crash, has_timer=False)
         await self._restart(crashed)
@@ -111,9 +114,11 @@ class PointStep:
         if crashed:
             await self._clock.wait_while(lambda: self._members.is_any_starting() and not is_over())
         deadline_ns = self._clock.now_ns() + (0 if crash.file_point.startswith(RECOVERY) else timeout_ns)
-        while not is_over() and self._clock.now_ns() < deadline_ns:
+        keys_ns = FIRST_KEYS_NS
+        while not is_over() and (left_ns := deadline_ns - self._clock.now_ns()) > 0:
+            await self._write_for(min(keys_ns, left_ns), until=is_over)
             self._workload.set_data_aside()
-            await self._write_for(NEW_KEYS_NS, until=is_over)
+            keys_ns = round(keys_ns * KEYS_GROWTH)
         self.schedule.withdraw(planned)
         return planned
 

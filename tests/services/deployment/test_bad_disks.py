@@ -112,7 +112,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
     Path("a/b/data").mkdir(parents=True)
     file.write_text(file.read_text().replace('"{data}"', json.dumps(str(Path("a/b/data").absolute()))))
     outside = load_plan(file, seed=1, overrides=[], simulate=False)
-    assert outcome(outside).startswith('unknown: Fault "disk" had no effect: its target wrote to no file in {data}')
+    assert outcome(outside).startswith('unknown: Fault "disk" had no effect: chaosctl saw no write in {data}')
 
 
 # Damaged files.
