@@ -76,6 +76,7 @@ def test_what_cannot_work_is_refused_before_any_run(command, advice):
 @pytest.mark.processes
 def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
+    monkeypatch.setattr(series, "can_filter", lambda: False)  # No crash point may find the bug first.
     whole_plan = series.default_plan
     monkeypatch.setattr(series, "default_plan", lambda *a, **k: whole_plan(*a, **k)._replace(faults=steps(Pause)))
     write_service("lock", "forgets-owner")
@@ -140,7 +141,8 @@ class FakeRuns:
 
 @pytest.fixture
 def run_for(real_run, monkeypatch):
-    def run(options, *verdicts):
+    def run(options, *verdicts, has_seccomp=False):
+        monkeypatch.setattr(series, "can_filter", lambda: has_seccomp)
         write_service()
         runs = FakeRuns(real_run, verdicts)
         monkeypatch.setattr(explore_module, "run_one", runs)
@@ -156,6 +158,23 @@ def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has
     [plan] = runs.plans
     assert {"crash", "pause"} <= {fault.kind for fault in plan.experiment.faults}
     assert "Not tried: random steps" in result.stdout
+    assert "Not tried: crash points (to see the calls of a program" in result.stdout
+
+
+@pytest.mark.processes
+def test_a_service_that_promises_no_durability_gets_no_crash_points(run_for):
+    result, runs = run_for("--set expect.promise=no-durability", has_seccomp=True)
+    assert len(runs.plans) == 1
+    assert "Not tried: crash points (the file says promise" in result.stdout
+
+
+@pytest.mark.processes
+def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for, monkeypatch):
+    monkeypatch.setattr(series.PointSearch, "next_run", lambda _: {None: series.Trial("n1", points=("unlink a:pre",))})
+    _, runs = run_for("--time 10m", has_seccomp=True)
+    drawn = [plan.experiment for plan in runs.plans[1:] if not plan.experiment.has_file_point]
+    assert runs.now_s == 600
+    assert sum(each.generated.time_limit + 10 for each in drawn) == pytest.approx(295, abs=15)
 
 
 @pytest.mark.processes

@@ -1,0 +1,94 @@
+"""Each way to change a file is seen as its step, and a program stops exactly before or after the armed one."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.services.linux.call_filter import can_filter
+
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a call")]
+
+WATCHER = """
+import json, os, subprocess, sys
+from pathlib import Path
+from chaosctl.node.host import ArmedPoint
+from chaosctl.services.adapter.file_watcher import FileWatcher
+from chaosctl.services.adapter.guard import Guard
+from chaosctl.services.linux.file_steps import STEP_CALLS
+from chaosctl.services.linux.slow_disk import SlowDisk
+
+def send(report):
+    print(json.dumps(report), flush=True)
+    if report["type"] == "point_reached":
+        program.kill()
+
+armed = [ArmedPoint(name, int(sys.argv[3]), "crash") for name in sys.argv[2:3]]
+files = FileWatcher(Path("data"), armed, send, is_restart=False)
+guard = Guard(None, SlowDisk(STEP_CALLS, print), print, sys.exit, [files])
+code = "import mmap, threading, time; from os import *; " + sys.argv[1]
+program = guard.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", code]))
+program.wait()
+"""
+
+
+def watch(code, *armed):
+    """Run Python code beside a folder "data" that has the file "old", and return the reports."""
+    Path("data").mkdir(exist_ok=True)
+    Path("data/old").write_text("abc")
+    result = subprocess.run([sys.executable, "-c", WATCHER, code, *armed], capture_output=True, text=True, check=True)
+    assert not result.stderr
+    return [json.loads(line) for line in result.stdout.splitlines()]
+
+
+def test_each_change_in_the_data_folder_is_a_step_and_nothing_else_is():
+    calls = [
+        ("file = open('data/new', O_CREAT | O_RDWR)", "create new"),
+        ("open('data/new', O_CREAT | O_RDWR); open('data/old', O_RDONLY); open('outside', O_CREAT)", None),
+        ("open('data/old', O_WRONLY | O_TRUNC)", "truncate old"),
+        ("write(file, b'a'); write(pipe()[1], b'a')", "write new"),
+        ("fdatasync(file)", "sync new"),
+        ("ftruncate(file, 9)", "truncate new"),
+        ("mkdir('data/sub/'); makedirs('data/sub', exist_ok=True)", "create sub"),
+        ("sub = open('data/sub', O_RDONLY); rename('data/new', 'moved', dst_dir_fd=sub)", "rename new sub/moved"),
+        ("fsync(open('data', O_RDONLY))", "sync ."),
+        ("symlink('old', 'data/link')", "create link"),
+        ("unlink('data/link')", "unlink link"),
+        ("link('../../outside', 'hard', src_dir_fd=sub, dst_dir_fd=sub)", "create sub/hard"),
+        ("rename('outside', 'data/inside')", "rename * inside"),
+        ("chdir('data/sub'); truncate('../inside', 1)", "truncate inside"),
+        ("unlink('moved'); write(file, b'a')", "unlink sub/moved"),
+    ]
+    reports = watch("; ".join(code for code, _ in calls))
+    assert [" ".join(report["step"][:3]).strip() for report in reports] == [step for _, step in calls if step]
+
+
+@pytest.mark.parametrize(("side", "files"), [("pre", ["old"]), ("post", ["new"])])
+def test_not_even_a_write_through_a_mapping_follows_the_point(side, files):
+    code = "mapped = mmap.mmap(open('data/old', O_RDWR), 3); rename('data/old', 'data/new'); mapped[0] = 0"
+    unseen, _, reached = watch(code, f"rename old to *:{side}", "1")
+    assert (unseen["mechanism"], unseen["path"]) == ("mmap", "old")
+    assert reached["file_calls"] == ["rename old to new"] * (side == "post")
+    assert os.listdir("data") == files
+    assert Path("data", *files).read_text() == "abc"
+
+
+def test_other_threads_overtake_the_call_that_is_held():
+    writer = "threading.Thread(target=lambda: [(write(log, b'a'), time.sleep(0.001)) for _ in range(10**6)]).start()"
+    code = f"log = open('data/log', O_CREAT | O_WRONLY); {writer}; unlink('data/old')"
+    *_, writes, last = watch(code, "unlink old:post", "1")[-1]["file_calls"]
+    assert (writes.partition(" (")[0], last) == ("write log", "unlink old")
+
+
+def test_nth_counts_the_steps_that_match():
+    watch("[mkdir(f'data/{name}') for name in ('1', 'x', '2', '3')]", "create #:post", "2")
+    assert sorted(os.listdir("data")) == ["1", "2", "old", "x"]
+
+
+def test_made_up_names_neither_flood_the_runner_nor_hide_a_rare_step():
+    reports = watch("[mkdir('data/' + urandom(3).hex().replace('1', 'x')) for _ in range(500)]; unlink('data/old')")
+    assert len(reports) < 50
+    assert reports[-1]["step"][:2] == ["unlink", "old"]

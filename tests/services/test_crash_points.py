@@ -1,0 +1,197 @@
+"""`explore` crashes a program at each step in its files, finds a wrong order of steps, and says what it has covered."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from random import Random
+from shutil import copytree
+
+import psutil
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.event_types.runner import FileStepSeen
+from chaosctl.cli.app import app
+from chaosctl.cli.running import run_one
+from chaosctl.node.file_points import FileStep, matches
+from chaosctl.runner.planning import load_plan
+from chaosctl.services.crash_points import FileNames
+from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.support.errors import BadInput
+from tests.conftest import HANG_TIMEOUT_S
+from tests.waiting import wait_until
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+
+needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a call")
+
+
+def crash(point="", keys="", target="n1"):
+    when = f', when.point = "{point}"' if point else ""
+    return f'{{ kind = "crash", target = "{target}", at = "600ms", restart_after = "50ms"{when}{keys} }}'
+
+
+def settings(*faults, stepwise=True):
+    keys = [f"faults=[{', '.join(faults)}]", f"stepwise={str(stepwise).lower()}", "grace=0s", "workload.timeout=5s"]
+    return [*keys, "duration=1s"] if stepwise else [*keys, "duration=3s", "workload.rate=100"]
+
+
+def chaosctl(command, file, *overrides):
+    result = CliRunner().invoke(app, [command, str(file), *(f"--set={each}" for each in overrides)])
+    return result.exit_code, " ".join(result.stdout.split())
+
+
+def store_with(old, new):
+    """Return the correct example with one line changed."""
+    folder = copytree(EXAMPLES / "snapshot", "store")
+    program = Path(folder, "store.py")
+    assert program.read_text().count(old) == 1
+    program.write_text(program.read_text().replace(old, new))
+    return Path(folder, "log-last.toml")
+
+
+# Names.
+
+
+def general(paths, call="create"):
+    steps = [FileStep(call, path) for path in paths]
+    names = FileNames(FileStepSeen(step=step, count=1) for step in steps)
+    assert all(matches(names.general(step).point("pre"), step.point("pre")) for step in steps)
+    return {names.general(step).path for step in steps}
+
+
+def made_up(length, count, alphabet="abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"):
+    random = Random(1)
+    return ["".join(random.choices(alphabet, k=length)) for _ in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("paths", "expected"),
+    [
+        (["9.log", "10.log", "wal/000000000000001a.wal"], {"#.log", "wal/#.wal"}),
+        (["8ef85299-75ba-4387-9d77-a3eda4eec5e7.tmp"], {"#.tmp"}),
+        ([f"snapshot.{name}" for name in made_up(6, 2)], {"snapshot.??????"}),
+        ([f"{name}.tmp" for name in made_up(8, 16)] + ["manifest.tmp"] * 2, {"????????.tmp", "manifest.tmp"}),
+        ([f"objects/{name}/data" for name in made_up(2, 16, "0123456789abcdef")], {"objects/??/data"}),
+        (["data.log", "meta.log"] * 2, {"data.log", "meta.log"}),
+    ],
+)
+def test_only_what_a_program_makes_up_becomes_a_wildcard(paths, expected):
+    assert general(paths) == expected
+
+
+# Points in a file.
+
+
+@pytest.mark.parametrize(
+    ("overrides", "error"),
+    [
+        (settings(crash("truncate log")), 'Add ":pre"'),
+        (settings(crash("delete log:pre")), "create, truncate, rename, unlink, write or sync"),
+        (settings(crash("store.flush:pre")), "are its file calls"),
+        (settings(crash("recovery.truncate log:pre")), "put a crash"),
+        (settings(crash("truncate log:pre", ", sole_copy = true")), "at least three"),
+        (settings(crash("truncate log:pre", ', signal = "TERM"')), "beyond the point"),
+    ],
+)
+def test_a_point_that_cannot_work_is_refused(overrides, error):
+    with pytest.raises(BadInput, match=error):
+        load_plan(EXAMPLES / "snapshot/log-first.toml", seed=1, overrides=overrides, simulate=False)
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("stepwise", [True, False])
+def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(stepwise):
+    overrides = settings(crash("truncate log:post", ", adaptive = true" * stepwise), stepwise=stepwise)
+    exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
+    assert exit_code == 1
+    assert "are lost" in screen
+    assert "sync snapshot.new, truncate log, KILL." in screen
+    assert "no-durability" not in screen
+    assert chaosctl("run", EXAMPLES / "snapshot/log-last.toml", *overrides)[0] == 0
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_point_that_never_comes_is_no_pass():
+    overrides = [*settings(crash("unlink log:pre")), "recovery_timeout=500ms"]
+    exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
+    assert exit_code == 4
+    assert "its point was never reached" in screen
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_read(tmp_path):
+    overrides = settings(crash("write *:post", ", sole_copy = true", target="n3"))
+    plan = load_plan(EXAMPLES / "kvd/majority.toml", seed=1, overrides=overrides, simulate=False)
+    run = run_one(plan, tmp_path, simulate=False)
+    rows = [row for row in run.recording.faults if row.phase != "armed"]
+    order = ["applied n1", "applied n3", "applied n2", "healed n1", "healed n3", "healed n2"]
+    assert [f"{row.phase} {row.targets[0]}" for row in rows] == order
+    answers = [row for row in run.recording.operations if row.type == "ok"]
+    assert any(row.f == "write" and rows[0].time < row.time < rows[1].time for row in answers)
+    assert {row.node for row in answers if row.f == "read" and rows[4].time < row.time < rows[5].time} == {"n1", "n3"}
+    assert run.verdict.verdict != "fail"
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGKILL])
+def test_no_held_process_outlives_chaosctl(signal_number):
+    """The program tells its ID just before its point, so the signal comes while it is held."""
+    file = store_with("def take_snapshot():\n", "def take_snapshot():\n    print('pid', os.getpid())\n")
+    overrides = [f"--set={each}" for each in settings(crash("create snapshot.new:post"))]
+    with subprocess.Popen([sys.executable, "-m", "chaosctl", "run", file, *overrides], stdout=subprocess.PIPE) as run:
+        log = wait_until(lambda: next(Path().glob("results/*/2*/nodes/n1/stderr.log"), None))
+        pid = int(wait_until(lambda: log.read_text().partition("pid ")[2].partition("\n")[0]))
+        os.kill(run.pid, signal_number)
+        run.communicate(timeout=HANG_TIMEOUT_S)
+    wait_until(lambda: not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE)
+
+
+# Whole searches.
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_explore_finds_a_bug_in_the_recovery_and_its_file_fails_again():
+    file = store_with(
+        "log.truncate(sum(len(record) + 1 for record in records))",
+        "log.truncate(0); log.writelines(f'{record}\\n' for record in records); log.flush(); os.fsync(log.fileno())",
+    )
+    exit_code, screen = chaosctl("explore", file)
+    assert exit_code == 1
+    assert 'n1 crashes; then n1 crashes just after "truncate log" in its recovery.' in screen
+    assert chaosctl("run", screen.partition("repeat chaosctl run ")[2].split()[0])[0] == 1
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_explore_ends_although_each_snapshot_has_a_random_name():
+    draft = "import tempfile; draft = tempfile.mkstemp(dir='.', prefix='snap-')[1]\n    with open(draft, 'a') as file:"
+    file = store_with('with open("snapshot.new", "w") as file:', draft)
+    program = file.with_name("store.py")
+    program.write_text(program.read_text().replace('os.rename("snapshot.new"', "os.rename(draft"))
+    exit_code, screen = chaosctl("explore", file)
+    assert exit_code == 0
+    assert "Crashed at 8 points" in screen
+    assert "- snap-????????: create, rename to snapshot" in screen
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_a_pass_says_that_no_snapshot_was_seen():
+    exit_code, screen = chaosctl("explore", store_with(">= 50:", ">= 10**9:"))
+    assert exit_code == 0
+    assert "declare an action for that, or lower its threshold" in screen
