@@ -1,7 +1,7 @@
 """How soon does a move of `chaosctl play` take effect?
 
 Raft with five nodes is played through HTTP, at the defaults of a game. A move makes chaosctl simulate the game again
-from its start, so it takes longest at the end of the 30 simulated seconds. Each time runs from the request of a move to
+from its start, so it takes longest at the end of the 20 simulated seconds. Each time runs from the request of a move to
 the first frame that shows its result, while frames are fetched as often as the page does. No browser runs.
 """
 
@@ -15,19 +15,19 @@ from benchmarks.rows import Row, Size
 from chaosctl.support.units import NS_PER_S
 from tests.play.player import Player, playing, wait_for
 
-EFFECT_GOAL_S = 2
-LENGTH_S = 30
+EFFECT_GOAL_S = 0.5
+LENGTH_S = 20
 
 
 def measure(size: Size) -> Iterator[Row]:
     times_s = [1] if size is Size.TINY else [1, *range(4, LENGTH_S + 1, 2)]
-    with tempfile.TemporaryDirectory() as folder, chdir(folder), playing("raft", "--set", "system.nodes=5") as player:
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), playing("raft") as player:
         player.post("time", action="speed", value=1)
         delays_s = [_move_at(player, time_s) for time_s in times_s]
     shown_s, effect_s, verdict_s = map(max, zip(*delays_s, strict=True))
     note = f"the slowest of {len(times_s)} crashes and restarts in {times_s[-1]} simulated seconds"
-    yield Row("Until the page can show a move", shown_s * 1000, "ms", note=note)
-    yield Row("Until a move has taken effect", effect_s, "s", at_most=EFFECT_GOAL_S, note=note)
+    yield Row("Until the page names a move", shown_s * 1000, "ms", note=note)
+    yield Row("Until the data shows a move", effect_s, "s", at_most=EFFECT_GOAL_S, note=note)
     yield Row("Until the verdict after a move", verdict_s, "s", note=note)
 
 

@@ -14,6 +14,7 @@ _NAMES_BY_MODULE = {
     "api": ["ExperimentResult", "HistoryResult", "check", "explore", "run"],
     "support.errors": ["BadInput", "ChaosctlError"],
     "node.backoff": ["Backoff"],
+    "node.challenge": ["Challenge"],
     "node.event": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],
     "node.pattern": [
@@ -28,6 +29,7 @@ _NAMES_BY_MODULE = {
         "majority",
     ],
     "node.role": ["Role"],
+    "node.shapes": ["Countdown", "Log", "Table", "Value"],
     "analysis.history.recording": ["Recording"],
     "analysis.history.records": ["Operation"],
     "analysis.checks.check": ["Timing"],

@@ -1,4 +1,4 @@
-"""Record the animation of the README: a split brain, played on the real page of `chaosctl play`.
+"""Record the animation of the README: a split brain and its cure, played on the real page of `chaosctl play`.
 
     python scripts/record_play.py
 
@@ -15,10 +15,10 @@ from draw_report import FOLDER, ROOT, open_browser
 from PIL import Image
 
 sys.path.insert(0, str(ROOT))
-from tests.play.player import Page, playing
+from tests.play.player import Page, playing, wait_for
 
 ANIMATION = FOLDER / "play.gif"
-SCREEN = {"width": 1180, "height": 740, "deviceScaleFactor": 1, "mobile": False}
+SCREEN = {"width": 1366, "height": 768, "deviceScaleFactor": 1, "mobile": False}
 MAX_BYTES = 2_000_000
 COLOURS = 64
 
@@ -42,21 +42,35 @@ def main() -> None:
                 keep(FRAME_MS)
                 time.sleep(max(0, next_s - time.monotonic()))
 
+        def choose(*nodes: str) -> None:
+            for node in nodes:
+                page.click(f'[data-node="{node}"] .name')
+                keep(PAUSE_MS)
+
         browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", SCREEN)
         with playing("split-brain") as player:
             page = Page(browser, player)
-            page.click('#speed [value="0.01"]')
-            film(2)
-            for node in ("n5", "n1"):
-                page.click(f'[data-node="{node}"] .name')
-                keep(PAUSE_MS)
+            wait_for(lambda: page.texts(".node.leader"))
+            page.speed(0.01)
+            film(1)
+            choose("n1", "n2")
             page.move("split")
-            film(9)
-            page.wait_for_text("#alarm.is-raised", "Split brain")
+            page.speed(0.05)
+            while not page.texts("#alarm.is-raised"):
+                film(FRAME_MS / 1000)
+            page.speed(0.01)
+            for node, amount in (("n2", 70), ("n5", 100)):
+                page.send("withdraw", node, amount)
+                while "ok" not in page.texts(f'[data-node="{node}"] .answer')[0]:
+                    film(FRAME_MS / 1000)
+                keep(2 * PAUSE_MS)
+            page.wait_for_text("#goal", "Challenge met")
             page.wait_for_text("#forecast", "FAIL")
             keep(3 * PAUSE_MS)
+            page.cure('rule = "majority"')
+            keep(7 * PAUSE_MS)
 
-    palette = frames[-1][0].quantize(COLOURS, Image.Quantize.FASTOCTREE)  # With one palette, only what moves is stored.
+    palette = frames[-2][0].quantize(COLOURS, Image.Quantize.FASTOCTREE)  # With one palette, only what moves is stored.
     first, *others = (image.quantize(palette=palette, dither=Image.Dither.NONE) for image, _length_ms in frames)
     first.save(ANIMATION, save_all=True, append_images=others, duration=[ms for _image, ms in frames], loop=0)
     assert ANIMATION.stat().st_size < MAX_BYTES, "the README would load too slowly"

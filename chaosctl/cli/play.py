@@ -18,6 +18,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import ExperimentName, Overrides, Results
 from chaosctl.cli.output import print_notice
 from chaosctl.cli.run import recorded_command
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.play.engine import Engine
 from chaosctl.play.game import Game
 from chaosctl.play.live import Live
@@ -36,7 +37,7 @@ Port = Annotated[
 
 
 def play(
-    experiment: ExperimentName,
+    experiment: ExperimentName = "",
     *,
     processes: Annotated[bool, typer.Option("--processes", help="Run a pattern on real processes.")] = False,
     port: Port = 0,
@@ -46,10 +47,14 @@ def play(
     """Break a cluster by hand in the browser, and keep that as a test.
 
     EXPERIMENT is the name of a pattern, a built-in experiment, or the file of your own pattern or service. Your moves
-    replace its faults. At the end, chaosctl saves them in a new file, and reports as `run` does.
+    replace its faults. At the end, chaosctl saves them in a new file, and reports as `run` does. Without it, chaosctl
+    lists the challenges.
 
     Example: chaosctl play split-brain
     """
+    if not experiment:
+        _list_challenges()
+        return
     game = Game(experiment, overrides or [], on_processes=processes)
     with Server(port) as server, recorded_command(results, experiment) as command:
         engine = Simulated(game, results) if game.is_simulated else Live(game, results)
@@ -73,6 +78,13 @@ def play(
     screen.render(run, full.standard_console())
     typer.echo(f"\nSaved the game in {printable(str(game.file))}. Repeat it, also in CI: {result.command}")
     raise typer.Exit(run.verdict.exit_code if run.verdict else ExitCode.RUN_ERROR)
+
+
+def _list_challenges() -> None:
+    challenges = {name: challenge for name in PATTERNS if (challenge := load_pattern(name).challenge)}
+    for name, challenge in challenges.items():
+        typer.echo(f"chaosctl play {name:{max(map(len, challenges))}}  {challenge.goal}")
+    typer.echo("\nYou can also play any other pattern or experiment of `chaosctl list`, and your own service.")
 
 
 def _result_of(run: StoredRun, game: Game, results: Path) -> Result:

@@ -20,7 +20,7 @@ from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
 from chaosctl.node.pattern import Pattern
-from chaosctl.node.variables import shows_variables
+from chaosctl.node.variables import records_variables
 from chaosctl.support.error_messages import place_of
 from chaosctl.support.user_code import UserCode, is_user_file
 
@@ -121,7 +121,7 @@ def _invariant_errors(pattern: Pattern, check_names: Sequence[str]) -> Iterator[
     for invariant in invariants:
         if invariant not in pattern.invariants_by_name.values():
             yield f"{place_of(invariant)}: another invariant is called {invariant.__name__} too. Rename one of them."
-    if invariants and not any(map(shows_variables, pattern.roles.values())):
+    if invariants and not any(map(records_variables, pattern.roles.values())):
         yield "`invariants` have nothing to read. Give a role the method `variables()`."
 
 

@@ -15,7 +15,7 @@ writes, also serves the real SQL servers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from types import TracebackType
 from typing import Any, Protocol, Self
 
@@ -49,7 +49,7 @@ class EmbeddedDatabase:
         self._store = store
         self.points = points
         self._role = role
-        self._locks = locks
+        self.locks = locks
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
 
@@ -63,7 +63,7 @@ class EmbeddedDatabase:
         """Do nothing: there is no server to wait for."""
 
     def transaction(self, point: str = "transaction", gid: str | None = None) -> EmbeddedTransaction:
-        return EmbeddedTransaction(self, self._locks, gid, Point.of(self._role, point))
+        return EmbeddedTransaction(self, self.locks, gid, Point.of(self._role, point))
 
     async def commit_prepared(
         self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
@@ -116,7 +116,7 @@ class EmbeddedDatabase:
             self._store.when_durable(lambda: self._make_visible(writes, sorted(locked)))
             await self._store.sync()
         else:
-            self._locks.release(sorted(locked))
+            self.locks.release(sorted(locked))
 
     async def _end_prepared(
         self, gid: str, crash_point: Point, then: WriteCallback | None, *, should_commit: bool
@@ -149,7 +149,7 @@ class EmbeddedDatabase:
         stored = {gid: decode(value) for gid, value in self._stored_under(self._prepared_prefix).items()}
         oldest_first = sorted(stored, key=lambda gid: stored[gid].number)
         for gid in oldest_first:
-            self._locks.reacquire(stored[gid].locked)
+            self.locks.reacquire(stored[gid].locked)
         return {gid: stored[gid] for gid in oldest_first}
 
     def _mark_prepared(self, gid: str, prepared: PreparedTransaction) -> None:
@@ -164,7 +164,7 @@ class EmbeddedDatabase:
         """Show durable writes to other transactions, and release the locks."""
         for key, value in writes.items():
             self.rows.write(key, value)
-        self._locks.release(locked)
+        self.locks.release(locked)
 
     def _stored_under(self, prefix: str) -> dict[str, bytes]:
         """Return the store's entries whose keys start with `prefix`, by the rest of their key."""
@@ -328,6 +328,16 @@ class PreparedTransaction(msgspec.Struct):
         return {key: bytes(raw) for key, raw in self.writes.items()} | dict.fromkeys(self.deletes)
 
 
+def rows_of(role: str, contents: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return a role's part of a node's store by the names that the role uses. Prepared work is under `prepared/`."""
+    prefix = f"{role}/"
+    return {
+        key.removeprefix(prefix).removeprefix(DATABASE_PREFIX).removeprefix("row/"): value
+        for key, value in contents.items()
+        if key.startswith(prefix)
+    }
+
+
 class RowLocks:
     """Exclusive row locks, granted in order of arrival. `timeout` is in seconds on the node's clock.
 
@@ -342,6 +352,9 @@ class RowLocks:
         self._clock = clock
         self._timeout = timeout
         self._waiters: dict[str, WaitQueue] = {}  # Has an entry for each locked row.
+
+    def locked(self) -> Iterable[str]:
+        return self._waiters
 
     async def acquire(self, key: str) -> None:
         """Lock a row. Raises LockTimeout if it does not become free in time."""

@@ -17,6 +17,7 @@ from typing import Annotated, Any, ClassVar, Literal, NamedTuple, get_args
 
 import msgspec
 
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
@@ -179,6 +180,14 @@ class Pattern:
     A text has the form of a caption: `{Accept: "accept ballot {ballot}"}`. That of an event, or of an answer to a
     client, follows the name of its node. A broken variant has no key steps, because its bug may make a text untrue.
     """
+
+    # What `chaosctl play` must know. The roles' `variables` say what it draws.
+
+    game: tuple[str, ...] = ()
+    """The settings of a game that names only the pattern, written as for `--set`. Few accounts or keys fit best."""
+    challenge: Challenge | None = None
+    remedies: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Changes that may cure the harm of a game, by name: `{"a hot standby": ("system.options.standby=hot",)}`."""
 
     # How it is tested.
 

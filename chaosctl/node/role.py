@@ -102,6 +102,7 @@ class Role(Generic[OptionsT_co]):
         """Return what `Pattern.invariants` and reports may see of this role, as JSON values by name.
 
         The node calls it after each step, once `start` has returned. It must change nothing, and not read the clock.
+        `chaosctl play` draws the variables too, and also takes the shapes of shapes.py as values.
         """
         return {}
 

@@ -11,13 +11,14 @@ prefix of its log is a state that the system could have had (a consistent cut).
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 
 from chaosctl.node.event import Event, fields_of
 from chaosctl.node.host import Host
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Shape
 from chaosctl.node.wire import encode, tag_of
 from chaosctl.support.error_messages import place_of
 
@@ -64,9 +65,18 @@ class VariablesChanged(Event):
 
 VARIABLES_CHANGED = tag_of(VariablesChanged)
 
+Method = TypeVar("Method", bound=Callable[..., dict[str, Any]])
+_UNRECORDED: set[object] = {Role.variables}
 
-def shows_variables(role: type[Role]) -> bool:
-    return role.variables is not Role.variables
+
+def only_in_play(variables: Method) -> Method:
+    """Mark a `variables` that no invariant reads. Only a game then calls it, so that it costs other runs nothing."""
+    _UNRECORDED.add(variables)
+    return variables
+
+
+def records_variables(role: type[Role]) -> bool:
+    return role.variables not in _UNRECORDED
 
 
 def encode_variables(roles: Iterable[Role]) -> EncodedVariables:
@@ -78,6 +88,8 @@ def encode_variables(roles: Iterable[Role]) -> EncodedVariables:
         if not isinstance(variables, dict):
             raise TypeError(f"{place_of(method)}: variables() must return a dict, not {type(variables).__name__}")
         for name, value in variables.items():
+            if isinstance(value, Shape):
+                continue
             if not isinstance(name, str) or name in encoded:
                 raise TypeError(f"{place_of(method)}: {name!r} must be a string that no other role of the node shows")
             try:

@@ -7,6 +7,7 @@ from typing import Literal
 import msgspec
 
 from chaosctl.analysis.history.files.recorder import Rows
+from chaosctl.play.data import Holding
 from chaosctl.play.game import Command, Game, Refused
 from chaosctl.support.units import NS_PER_S
 
@@ -15,10 +16,14 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 
 
 class Control(msgspec.Struct, forbid_unknown_fields=True):
-    """A wish of the player about time. `value` is the speed, or the run time to go back to, in seconds."""
+    """A wish of the player that is no move. `value` is the speed, or the run time to go back to, in seconds.
 
-    action: Literal["pause", "step", "speed", "rewind", "undo"]
+    "stop" goes back and pauses. "cure" tries the remedy `name`, or without one closes the comparison.
+    """
+
+    action: Literal["pause", "step", "speed", "rewind", "stop", "undo", "reset", "load-on", "cure"]
     value: float = 0.0
+    name: str = ""
 
 
 class Forecast(msgspec.Struct):
@@ -31,6 +36,17 @@ class Forecast(msgspec.Struct):
     why: str
     metrics: str
     """What even a pass has cost, such as "availability 40 %"."""
+    has_harm: bool = False
+    """Whether it is no pass, or a client was not served."""
+
+
+class Comparison(msgspec.Struct):
+    """The same moves without and with a remedy. Each row has a label and the two results."""
+
+    remedy: str
+    rows: list[tuple[str, str, str]]
+    note: str
+    """How the remedy is written in a file, and what could not be repeated."""
 
 
 class Engine:
@@ -48,6 +64,9 @@ class Engine:
         self.speed = 1.0
         self.is_paused = False
         self.forecast: Forecast | None = None
+        self.comparison: Comparison | None = None
+        self.met_ns: int | None = None
+        """When the challenge of the pattern was seen to be met."""
         self.is_over = False
         self.watched_s = time.monotonic()
         """When the page last asked for a picture."""
@@ -61,6 +80,15 @@ class Engine:
     def moves_until_ns(self) -> int:
         """The time of the last move that counts as made."""
         return self.now_ns
+
+    @property
+    def pace(self) -> float:
+        """The speed at which time passes now."""
+        return self.speed
+
+    def holdings(self) -> dict[str, Holding]:
+        """Return what each node holds now, if chaosctl can look into the nodes."""
+        return {}
 
     def play(self) -> None:
         """Produce rows until the game `is_over`. Raises ChaosctlError if the system cannot run."""
@@ -91,5 +119,8 @@ class Engine:
     def require_start(self) -> None:
         """Raise Refused until a client has been served, because an earlier fault would make the verdict unknown."""
         has_served = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
+        if not self.game.has_load(self.game.moves):  # No client will come, so a leader must do.
+            leads = self.game.info.leader_event
+            has_served = not leads or any(row.event == leads and row.time <= self.now_ns for row in self.rows.events)
         if not (has_served or self.now_ns >= MAX_STARTUP_NS):
-            raise Refused("The cluster is still starting. Try again when it has served its first client.")
+            raise Refused("The cluster is still starting. Try again in a moment.")

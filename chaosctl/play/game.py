@@ -1,6 +1,7 @@
 """The moves of a player, and the experiment file that they make.
 
-A move starts a fault on named nodes, or ends some. A click on "Crash" at 1.2 s and one on "Restart" at 2 s become:
+A move starts a fault on named nodes, ends some, or sends an operation. A click on "Crash" at 1.2 s and one on
+"Restart" at 2 s become:
 
     [[faults]]
     name = "crash-n2"
@@ -10,39 +11,51 @@ A move starts a fault on named nodes, or ends some. A click on "Crash" at 1.2 s 
     duration = "800ms"
 
 The file is the original one without its faults and its expected verdict. Every move passes the ordinary loader, so a
-game can do only what a file can do.
+game can do only what a file can do. A file has either a load or a script. So the move that turns the load off puts the
+operations so far into the script, and the player's own follow them.
 """
 
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import count
+from copy import copy, deepcopy
+from itertools import count, product
 from pathlib import Path
+from random import Random
 from typing import Any, Literal, NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.files.recorder import Rows
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.dump import dump_tables
-from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
 from chaosctl.experiment.toml.parsing import decode, parse, read_experiment_file
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
+from chaosctl.node.pattern import Options
+from chaosctl.patterns import PATTERNS
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
 from chaosctl.runner.subjects import subject_of
+from chaosctl.runner.subjects.pattern import PatternSubject
+from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.search.shrink.single_messages import script_of
 from chaosctl.services.experiment.application_model import ApplicationExperiment
+from chaosctl.services.experiment.model import ServiceSystem
 from chaosctl.support import masking, progress
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import safe_name, shell_argument, space_units
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.text import as_sentence, safe_name, shell_argument, space_units
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 from chaosctl.support.user_code import is_user_file
 
 RATE = 10
@@ -51,6 +64,12 @@ RATE = 10
 LATENCY = "10ms"
 """Of a simulated link. At the usual 1 ms, an election is over before anybody has seen it."""
 
+SYNC = "5ms"
+"""Of a simulated disk. At the usual 0 ms, nobody would see data that is not on disk yet."""
+
+FEW = {"accounts": 6, "keys": 3}
+"""The most that a built-in experiment keeps of these options, so that all of its data fits on the page."""
+
 SLOW_S = 0.1
 """What a slow node adds to each message on a local network."""
 
@@ -58,6 +77,7 @@ PLAY_ON_NS = NS_PER_S
 """A game lasts at least this long after its last fault has started, so that the fault has an effect."""
 
 MAX_MOVES = 200
+EXAMPLE_DRAWS = 2 * MAX_MOVES
 
 KEYS_OF_MOVES = ("name", "description", "duration", "faults", "stepwise")
 """The game writes these itself."""
@@ -69,7 +89,13 @@ DROPPED_KEYS = {
 }
 """By table. They are about the faults and the times of the original file."""
 
-Action = Literal["crash", "pause", "isolate", "slow", "cut", "split", "arm", "restart", "heal", "end"]
+KEYS_OF_LOAD = ("arrivals", "retries", "backoff", "burst", "regions")
+"""Those of `[workload]` that a file with a script cannot have."""
+
+Action = Literal[
+    "crash", "pause", "isolate", "slow", "cut", "split", "arm", "drop-next", "drop", "operate",
+    "restart", "heal", "end", "send", "load-off",
+]  # fmt: skip
 
 
 class Refused(Exception):
@@ -77,11 +103,16 @@ class Refused(Exception):
 
 
 class Command(msgspec.Struct, forbid_unknown_fields=True):
-    """What the player asks for. `name` is the step of "arm", or the fault of "end"."""
+    """What the player asks for.
+
+    `name` is a step, an operator's command, the fault to end, or the operation to send with `value`. To drop a message,
+    `value` is its ID.
+    """
 
     action: Action
     nodes: list[str] = []
     name: str = ""
+    value: Any = None
 
 
 class Fault(NamedTuple):
@@ -95,17 +126,15 @@ class Fault(NamedTuple):
     nodes: frozenset[str] = frozenset()
     """Those that it puts into that state."""
     cuts: frozenset[frozenset[str]] = frozenset()
+    armed_words: str = ""
+    """What an armed one does until it starts."""
+    is_instant: bool = False
+    """Whether it ends by itself as soon as it has started."""
 
     @property
     def is_armed(self) -> bool:
         """Whether it starts at a step of the protocol, and not at once."""
         return "when" in self.table
-
-    @property
-    def armed_words(self) -> str:
-        """What an armed one does until it starts."""
-        [(kind, name)] = self.table["when"].items()
-        return f"{name_nodes(sorted(self.nodes))} will crash at the next {kind} {name}"
 
 
 class Move(NamedTuple):
@@ -114,6 +143,15 @@ class Move(NamedTuple):
     time_ns: int
     start: Fault | None
     ends: tuple[str, ...] = ()
+    script: tuple[TomlTable, ...] | None = None
+    """The steps that it adds to the script. With any tuple, the load is off."""
+
+
+class Tables(NamedTuple):
+    """What moves put into the file. `script` is None while the load is on."""
+
+    faults: list[TomlTable]
+    script: list[TomlTable] | None = None
 
 
 class Game:
@@ -132,11 +170,20 @@ class Game:
                 f"{source}: an application cannot be played, because its bugs need a fault at one exact message. "
                 f"To try them all, use: chaosctl explore {shell_argument(source)}"
             )
-        self.is_simulated = not (on_processes or subject_of(original).why_not_simulated(source))
+        subject = subject_of(original)
+        self.is_simulated = not (on_processes or subject.why_not_simulated(source))
+        is_built_in = bool(library.built_in_name(source))
+        names_pattern = is_user_file(experiment) or (is_built_in and experiment in PATTERNS)
+        settings = subject.pattern.game if subject.pattern and names_pattern else ()
+        if settings:
+            start = {"system": {"pattern": original.system.subject}, "seed": 1}
+            # On processes the player cannot be the client, so the load must be on.
+            apply_overrides(start, [each for each in settings if self.is_simulated or each != "workload.rate=0"])
+            text = dump_tables(start)
+            original = load(text, catalogue(), file=str(source), overrides=overrides)
         first_plan = plan_of(original, source, seed=None, simulate=self.is_simulated)
 
         # The file must lie beside the original, because it names programs by their relative paths.
-        is_built_in = bool(library.built_in_name(source))
         self._folder = Path() if is_built_in or source.is_fifo() else source.parent
         if not os.access(self._folder, os.W_OK):
             raise BadInput(
@@ -147,19 +194,26 @@ class Game:
         tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
         if is_built_in:  # They show its lesson, whereas those of a user say what the system must achieve.
             tables.get("expect", {}).pop("thresholds", None)
-        self._data = self._without_plan(tables, overrides, first_plan)
+            for options in (tables.get(table, {}).get("options", {}) for table in ("system", "workload")):
+                options |= {key: min(most, options[key]) for key, most in FEW.items() if key in options}
+        self.data = self._without_plan(tables, overrides, first_plan)
+        """The tables of the file that do not depend on the moves."""
 
-        self.plan = self.plan_until(10 * NS_PER_S, [])
+        self.plan = self.plan_until(10 * NS_PER_S, Tables([]))
         """Tells what does not depend on the moves."""
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
-            self._data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
+            self.data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
         self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
         self.steps = {f"{kind} {name}": {kind: name} for kind, name in self._steps()}
         """The `when` of each step for which a crash can wait, by its label on the page."""
+        self.commands = dict(self._commands())
+        """Each command of an operator by its label, with its keys for `[[faults]]` and the nodes that know it."""
+        self._examples = _examples_of(self.plan.workload) if self.is_simulated else []
 
     def conditions(self) -> str:
         """Return the runtime, the load and the network, such as "simulation, 10 operations/s, links of 10 ms"."""
-        rate, latency = self.plan.experiment.workload.rate, self._data.get("network", {}).get("latency")
+        rate, latency = self.data.get("workload", {}).get("rate"), self.data.get("network", {}).get("latency")
+        rate = rate if self.has_load(self.moves) else 0
         return join_nonempty(
             ", ",
             "simulation" if self.is_simulated else "real processes",
@@ -167,9 +221,22 @@ class Game:
             f"links of {space_units(latency)}" if isinstance(latency, str) else "",
         )
 
+    @property
+    def has_thresholds(self) -> bool:
+        return bool(self.data.get("expect", {}).get("thresholds"))
+
     # Moves.
 
-    def make_move(self, command: Command, now_ns: int, rows: Sequence[FaultRow]) -> Move:
+    def has_load(self, moves: list[Move]) -> bool:
+        return self.data.get("workload", {}).get("rate") != 0 and all(move.script is None for move in moves)
+
+    def turn_load_on(self) -> None:
+        """Keep the faults, and replace all operations of the player with a load from time 0."""
+        workload = self.data.setdefault("workload", {})
+        workload["rate"] = workload.get("rate") or RATE
+        self.moves = [move for move in self.moves if move.script is None]
+
+    def make_move(self, command: Command, now_ns: int, rows: Rows) -> Move:
         """Add a move in the next millisecond, in place of all later ones. Raises Refused, and then changes nothing."""
         if unknown := [node for node in command.nodes if node not in self.info.nodes]:
             raise Refused(f"There is no node {unknown[0]}.")
@@ -177,25 +244,38 @@ class Game:
         if len(earlier) >= MAX_MOVES:
             raise Refused(f"A game has at most {MAX_MOVES} moves.")
 
-        active, armed = self.faults_at(now_ns, rows)
+        if command.action in ("send", "load-off", "drop", "drop-next") and not self.is_simulated:
+            raise Refused("Only a simulation has this move.")
+        time_ns = (now_ns // NS_PER_MS + 1) * NS_PER_MS
+        active, armed = self.faults_at(now_ns, rows.faults)
         nodes = [node for node in self.info.nodes if node in command.nodes]
-        start, ends = None, []
+        start, ends, script = None, [], None
         if command.action in ("restart", "heal", "end"):
             ends = _to_end(command, active, armed)
+        elif command.action in ("send", "load-off"):
+            script = self._to_script(command, nodes, earlier, time_ns, rows)
         else:
-            start = self._to_start(command, nodes, active, armed)
+            if command.action == "drop":
+                start = _drop(command.value, now_ns, rows.messages)
+            elif command.action == "drop-next":
+                start = self._drop_next(command.name, nodes)
+            elif command.action == "operate":
+                start = self._operate(command.name, nodes, active)
+            else:
+                start = self._to_start(command, nodes, active, armed)
             taken = {move.start.name for move in earlier if move.start}
             names = (start.name if number == 1 else f"{start.name}-{number}" for number in count(1))
             start = start._replace(name=next(name for name in names if name not in taken))
         if command.action == "crash":  # Otherwise the node would be paused again after its restart.
             ends = [fault for fault in active if fault.state == "paused" and fault.nodes <= set(nodes)]
 
-        move = Move((now_ns // NS_PER_MS + 1) * NS_PER_MS, start, tuple(fault.name for fault in ends))
-        if start:
-            try:
-                self._load(self._text(NS_PER_S, [start.table]))
-            except BadInput as error:
-                raise Refused(error.diagnostics[0].what if error.diagnostics else str(error)) from error
+        move = Move(time_ns, start, tuple(fault.name for fault in ends), script)
+        try:
+            self.plan_until(
+                time_ns + NS_PER_S, Tables([start.table] if start else [], list(script) if script else None)
+            )
+        except BadInput as error:
+            raise Refused(first_error(error)) from error
         self.moves = [*earlier, move]
         return move
 
@@ -204,9 +284,64 @@ class Game:
         moves = [move for move in self.moves if move.time_ns <= time_ns]
         ended = {name for move in moves for name in move.ends}
         faults = [move.start for move in moves if move.start and move.start.name not in ended]
-        started = _times_of("applied", rows, time_ns)
+        started = times_of("applied", rows, time_ns)
         armed = [fault for fault in faults if fault.is_armed and fault.name not in started]
-        return [fault for fault in faults if fault not in armed], armed
+        return [fault for fault in faults if fault not in armed and not fault.is_instant], armed
+
+    def _to_script(
+        self, command: Command, nodes: list[str], earlier: list[Move], time_ns: int, rows: Rows
+    ) -> tuple[TomlTable, ...]:
+        """Return the operation to send, after those of the load if that was on."""
+        steps = []
+        if self.has_load(earlier):
+            recording = Recording(self.info, [row for row in rows.operations if row.time < time_ns])
+            so_far = script_of(self.plan, recording, time_ns / NS_PER_S)
+            steps = [_step(to_ns(step.at or 0), step.node, step.f, step.value) for step in so_far]
+        elif command.action == "load-off":
+            raise Refused("The load is off already.")
+        if command.action == "send":
+            examples = [each for each in self._examples if each.f == command.name]
+            if not examples:
+                raise Refused("First choose an operation.")
+            named = {each.node for each in examples if each.node}  # An audit goes to those that hold accounts.
+            serving = self.plan.subject.serving_nodes
+            takers = serving if named.issubset(serving) else sorted(named)
+            if len(nodes) > 1 or (not nodes and len(takers) > 1):
+                raise Refused("First choose the one node that gets the operation, with a click on it.")
+            if nodes and nodes[0] not in takers:
+                raise Refused(f"{nodes[0]} takes no {command.name}. Send it to {' or '.join(takers)}.")
+            steps.append(_step(time_ns, (nodes or takers)[0], command.name, command.value))
+        return tuple(steps)
+
+    def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
+        """Return a value for each operation, as a script writes it. A write gets one that no client has sent yet."""
+        workload = self.plan.workload
+        sent = {repr(row.value) for row in history if row.time <= now_ns and row.f not in workload.idempotent}
+        examples: dict[str, Any] = {}
+        for example in sorted(self._examples, key=lambda each: repr(each.value) in sent):
+            examples.setdefault(example.f, workload.script_value(example.f, example.value))
+        return {example.f: examples[example.f] for example in self._examples}
+
+    def _drop_next(self, name: str, nodes: list[str]) -> Fault:
+        if "message" not in self.steps.get(name, {}):
+            raise Refused("First choose a kind of message. An event cannot be dropped.")
+        if len(nodes) > 1:
+            raise Refused("Choose the one node that sends the message, or none.")
+        message = self.steps[name] | ({"from": nodes[0]} if nodes else {})
+        table = {"kind": "loss", "when": message, "match": message | {"count": 1}}
+        words = f"the next {name}{f' of {nodes[0]}' if nodes else ''} will be lost"
+        return Fault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
+
+    def _operate(self, label: str, nodes: list[str], active: list[Fault]) -> Fault:
+        """Return a command for the chosen nodes, or else for all running nodes that know it."""
+        if label not in self.commands:
+            raise Refused("First choose a command.")
+        keys, hosts = self.commands[label]
+        targets = [node for node in nodes or hosts if node in hosts and node not in _nodes_in("down", active)]
+        if not targets:
+            raise Refused(f'"{label}" needs a running node among {", ".join(hosts)}.')
+        table = {"kind": "operator", **keys, "target": targets[0] if len(targets) == 1 else targets}
+        return Fault(safe_name(keys["command"]), "", table, is_instant=True)
 
     def _to_start(self, command: Command, nodes: list[str], active: list[Fault], armed: list[Fault]) -> Fault:
         """Return the fault that a command starts. Raises Refused if that would change nothing."""
@@ -240,7 +375,8 @@ class Game:
             return crash
         if command.name not in self.steps:
             raise Refused("First choose a step of the protocol.")
-        return crash._replace(table=crash.table | {"when": self.steps[command.name]})
+        words = f"{names} will crash at the next {command.name}"
+        return crash._replace(table=crash.table | {"when": self.steps[command.name]}, armed_words=words)
 
     def _partition(self, action: Action, nodes: list[str], name: str, target: str | list[str]) -> Fault:
         others = [node for node in self.info.nodes if node not in nodes]
@@ -273,18 +409,30 @@ class Game:
         for name in info.key_events:
             yield "event", name
 
+    def _commands(self) -> Iterator[tuple[str, tuple[TomlTable, Sequence[str]]]]:
+        """Yield the commands of a pattern with each choice of their arguments, or the actions of a service."""
+        subject, system = self.plan.subject, self.plan.experiment.system
+        if isinstance(system, ServiceSystem):
+            for service, nodes in system.replicas().items():
+                yield from ((name, ({"command": name}, nodes)) for name in system.services[service].actions)
+        for role_name, role in subject.pattern.roles.items() if subject.pattern else ():
+            for name, choices in role.operator_commands.items():
+                for values in product(*choices.values()):
+                    arguments = {"arguments": dict(zip(choices, values, strict=True))} if values else {}
+                    yield " ".join([name, *values]), ({"command": name, **arguments}, subject.placement[role_name])
+
     # The file.
 
     def end_ns(self, now_ns: int, rows: Sequence[FaultRow]) -> int:
         """Return the `duration` of a game that the player ends now."""
-        moves = [move for move in self.moves if move.start and move.time_ns <= now_ns]
-        starts_ns = [0, *(move.time_ns for move in moves), *_times_of("applied", rows, now_ns).values()]
+        moves = [move for move in self.moves if (move.start or move.script) and move.time_ns <= now_ns]
+        starts_ns = [0, *(move.time_ns for move in moves), *times_of("applied", rows, now_ns).values()]
         return (max(now_ns, max(starts_ns) + PLAY_ON_NS) // NS_PER_MS + 1) * NS_PER_MS
 
-    def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> list[TomlTable]:
-        """Return `[[faults]]` for all these moves, or for a game that ends at `until_ns`.
+    def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> Tables:
+        """Return the tables for all these moves, or for a game that ends at `until_ns`.
 
-        A crash that has waited for its step in vain is left out, because it would make the verdict unknown.
+        A fault that has waited for its step in vain is left out, because it would make the verdict unknown.
         """
         moves = [move for move in moves if until_ns is None or move.time_ns <= until_ns]
         ends_ns = {name: move.time_ns for move in moves for name in move.ends}
@@ -295,31 +443,52 @@ class Game:
             start_ns = move.time_ns
             end_ns = ends_ns.get(fault.name)
             if fault.is_armed and (known_until_ns := end_ns or until_ns):
-                start_ns = _times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
+                start_ns = times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
                 if not start_ns:
                     continue
-            table = {"name": fault.name, **fault.table, "at": _time_text(move.time_ns)}
-            tables.append(table if end_ns is None else table | {"duration": _time_text(end_ns - start_ns)})
-        return tables
+            table = {"name": fault.name, **fault.table, "at": fault.table.get("at") or time_text(move.time_ns)}
+            tables.append(table if end_ns is None else table | {"duration": time_text(end_ns - start_ns)})
+        return Tables(tables, None if self.has_load(moves) else [step for move in moves for step in move.script or ()])
 
-    def plan_until(self, end_ns: int, faults: list[TomlTable]) -> Plan:
-        """Return the plan of the file with this `duration` and these faults."""
-        return self._load(self._text(end_ns, faults))
+    def plan_until(self, end_ns: int, tables: Tables) -> Plan:
+        """Return the plan of the file with this `duration` and these tables."""
+        return self._load(self._text(end_ns, tables))
 
-    def save(self, end_ns: int, faults: list[TomlTable]) -> None:
+    def save(self, end_ns: int, tables: Tables) -> None:
         """Write that file under a free name, which is `file` afterwards. Raises RunError if that is impossible."""
         with converting_errors(folder=self._folder):
             for self.file in self._file_names():  # noqa: B020 - the text names its file.
                 with suppress(FileExistsError), self.file.open("x", encoding="utf-8") as output:
-                    output.write(self._text(end_ns, faults))
+                    output.write(self._text(end_ns, tables))
                     return
 
-    def text_without_moves(self) -> str:
-        return self._text(round(self.plan.experiment.duration * NS_PER_S), [])
+    def copy(self) -> "Game":
+        """Return a game whose `data` may be changed."""
+        game = copy(self)
+        game.data = deepcopy(self.data)
+        return game
 
-    def _text(self, end_ns: int, faults: list[TomlTable]) -> str:
-        head = {"name": safe_name(self.file.stem), "description": "Played by hand.", "duration": _time_text(end_ns)}
-        return dump_tables(head | self._data | {"faults": faults})
+    def text_without_moves(self) -> str:
+        return self._text(round(self.plan.experiment.duration * NS_PER_S), Tables([]))
+
+    def _text(self, end_ns: int, tables: Tables) -> str:
+        """Return the file. It has only the thresholds that these moves can measure, and names the others."""
+        head = {"name": safe_name(self.file.stem), "description": "Played by hand.", "duration": time_text(end_ns)}
+        data: dict[str, Any] = head | self.data | {"faults": tables.faults}
+        if tables.script is not None:
+            workload = {key: value for key, value in data.get("workload", {}).items() if key not in KEYS_OF_LOAD}
+            data["workload"] = workload | {"rate": 0} | ({"script": tables.script} if tables.script else {})
+        if thresholds := data.get("expect", {}).get("thresholds"):
+            try:
+                load(dump_tables(data), catalogue(), file=str(self.file))
+            except BadInput as error:  # The original file had no such error.
+                paths = [parse_path(each.path) or () for each in error.diagnostics]
+                idle = {path[2] for path in paths if path[:2] == ("expect", "thresholds") and path[2:]}
+                kept = [each for number, each in enumerate(thresholds) if number not in idle]
+                names = dict.fromkeys(each["metric"] for each in thresholds if each not in kept)
+                data["expect"] = data["expect"] | {"thresholds": kept}
+                data["description"] += f" The moves cannot measure a threshold on {', '.join(names)}." * bool(names)
+        return dump_tables(data)
 
     def _load(self, text: str) -> Plan:
         return plan_of(load(text, catalogue(), file=str(self.file)), self.file, seed=None, simulate=self.is_simulated)
@@ -347,8 +516,10 @@ class Game:
 
         if self.is_simulated and not experiment.network.regions:
             slower = data | {"network": {"latency": LATENCY} | data.get("network", {})}
+            if "cpu" not in data:  # A file with processors measures capacity, which depends on the disk.
+                slower["disk"] = {"sync": SYNC} | data.get("disk", {})
             with progress.warnings_to(lambda _text: None):
-                info = self._load(dump_tables(slower)).describe_run(0, 0, is_simulated=True)
+                info = self._load(dump_tables(slower | {"expect": {}})).describe_run(0, 0, is_simulated=True)
             if not (info.short_timeouts or info.timeout_warning):  # Otherwise our choice would decide the verdict.
                 return slower
         return data
@@ -362,6 +533,44 @@ def _find(name: str) -> tuple[Path, str, str]:
     file = library.find_experiment(name)
     built_in = library.built_in_name(file)
     return file, decode(read_experiment_file(file), str(file)), file.parent.name if built_in else file.stem
+
+
+def options_of(plan: Plan) -> Options:
+    """Return the options of a plan's pattern, with their defaults."""
+    assert isinstance(plan.subject, PatternSubject), "only a pattern has them"
+    return plan.subject.pattern.options(**plan.subject.experiment.system.options)
+
+
+def first_error(error: BadInput) -> str:
+    return as_sentence(error.diagnostics[0].what if error.diagnostics else str(error))
+
+
+def _examples_of(workload: Workload) -> list[Invocation]:
+    """Return operations that the player might send, with the most telling first."""
+    chance = Random(0)
+    drawn = [*workload.small_script(), *(workload.next(client, chance) for client in range(EXAMPLE_DRAWS))]
+    return [each for each in drawn if each]
+
+
+def _step(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
+    at = f"{time_ns}ns" if time_ns % NS_PER_MS else time_text(time_ns)
+    return {"at": at, "node": node, "f": f} | ({} if value is None else {"value": value})
+
+
+def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> Fault:
+    """Return the loss of a message that is under way. It starts just before that was sent, which changes no past."""
+    rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
+    if len(rows) != 1 or rows[0].time <= 0:
+        raise Refused("This message is not under way. Rewind to drop it.")
+    [sent] = rows
+    alike = [
+        row.id
+        for row in messages
+        if (row.time, row.status, row.src, row.dest, row.type) == (sent.time, "sent", sent.src, sent.dest, sent.type)
+    ]
+    match = {"message": sent.type, "from": sent.src, "to": sent.dest, "nth": alike.index(sent.id) + 1}
+    table = {"kind": "loss", "match": match, "at": f"{sent.time - 1}ns"}
+    return Fault(f"drop-{safe_name(sent.type)}", "", table, is_instant=True)
 
 
 def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[Fault]:
@@ -384,10 +593,10 @@ def _nodes_in(state: str, faults: list[Fault]) -> set[str]:
     return {node for fault in faults if fault.state == state for node in fault.nodes}
 
 
-def _times_of(phase: str, rows: Sequence[FaultRow], until_ns: int) -> Mapping[str, int]:
+def times_of(phase: str, rows: Sequence[FaultRow], until_ns: int) -> Mapping[str, int]:
     return {row.name: row.time for row in rows if row.phase == phase and row.time <= until_ns}
 
 
-def _time_text(time_ns: int) -> str:
+def time_text(time_ns: int) -> str:
     """Return a time, rounded up to a whole millisecond."""
     return duration_text(-(-time_ns // NS_PER_MS) / 1000)

@@ -16,6 +16,7 @@ import msgspec
 
 from chaosctl.analysis.history.files import folder as layout
 from chaosctl.analysis.history.files.log_files import GrowingLog, read_rows
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.row import FaultRow
@@ -23,6 +24,7 @@ from chaosctl.play.driver import Begun, Change, Finish, Job
 from chaosctl.play.engine import Control, Engine
 from chaosctl.play.game import Command, Game, Move, Refused
 from chaosctl.runner.result import Failed
+from chaosctl.search.recorded import judge_again
 from chaosctl.services.linux.programs import python_command
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -85,7 +87,10 @@ class Live(Engine):
             raise self._failed.as_exception()
         if not self._begun:
             raise RunError("the game ended before the system had started, so there is nothing to save.")
-        return Path(self._begun.folder)
+        folder = Path(self._begun.folder)
+        if self.game.has_thresholds and read_run(folder).recording.complete:  # The run began without those on faults.
+            judge_again(folder, [], write=True)
+        return folder
 
     def advance(self) -> None:
         if self._begun:
@@ -99,7 +104,7 @@ class Live(Engine):
 
     def move(self, command: Command) -> None:
         self.require_start()
-        move = self.game.make_move(command, self.moves_until_ns, self.rows.faults)
+        move = self.game.make_move(command, self.moves_until_ns, self.rows)
         self._send(Change({"name": move.start.name, **move.start.table} if move.start else None, move.ends))
 
     def control(self, control: Control) -> None:  # noqa: ARG002 - none is possible.
@@ -116,9 +121,9 @@ class Live(Engine):
                 moves.append(Move(move.time_ns if fault.is_armed else applied_ns, fault))
             moves += [Move(times_ns.get((name, "healed"), move.time_ns), None, (name,)) for name in move.ends]
         end_ns = max([end_ns, *(move.time_ns + 2 * NS_PER_MS for move in moves)])
-        faults = self.game.tables(moves, rows, until_ns=end_ns)
-        self.game.save(end_ns, faults)
-        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.plan_until(end_ns, faults).experiment))
+        tables = self.game.tables(moves, rows, until_ns=end_ns)
+        self.game.save(end_ns, tables)
+        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.plan_until(end_ns, tables).experiment))
 
     def _run_time_ns(self) -> int:
         return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0

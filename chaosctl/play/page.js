@@ -1,17 +1,21 @@
-// The page of a game. It asks for frames (server.py), draws them, and sends the player's moves.
+// The page of a game. It asks for frames (server.py), draws them, and sends the player's moves. data.js draws the data.
 // Nodes choose much of the text, so all of it goes into the page through `textContent`.
 "use strict";
 
 const POLL_MS = 70;
 const MIN_FLIGHT_MS = 150; // A faster message is drawn as if it took this long.
-const COLOURS = 5; // None is red, which would look like an error.
 const REWIND_S = 0.5;
-const LANE = { width: 560, left: 60, height: 26 };
+const LANE = { width: 440, left: 36, height: 19 };
+const STAGE = { width: 900, height: 450, card: 268, radius: 23 };
+
+// No colour is red, which would look like an error. The two counts share no factor, so 56 kinds of message all differ.
+const COLOURS = 7;
+const SIGNS = ["●", "■", "▲", "◆", "▼", "★", "✚", "◗"];
 
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
-const chosen = new Set(), places = new Map(), colours = new Map(), drawn = new Map();
-let setup, frame, picture, frameAtMs = 0;
+const chosen = new Set(), places = new Map(), kinds = new Map(), drawn = new Map();
+let setup, frame, picture, frameAtMs = 0, shownNs = 0;
 
 function add(parent, tag, attributes = {}, text = "") {
   const element = parent.appendChild(document.createElementNS(parent.namespaceURI, tag));
@@ -37,13 +41,46 @@ async function post(name, body = {}) {
   return !refused;
 }
 
-async function move(action, nodes = [...chosen], name = $("steps").value) {
-  const needsNodes = !["restart", "heal", "end"].includes(action);
+async function move(action, nodes = [...chosen], name = "", value = null) {
+  const needsNodes = !["restart", "heal", "end", "drop", "drop-next", "operate", "load-off"].includes(action);
   if (needsNodes && !nodes.length) nodes = picture?.nodes.filter((node) => node.is_leader).slice(-1).map((node) => node.name) ?? [];
-  if (await post("move", { action, nodes, name })) {
-    chosen.clear();
-    showNotice();
-  }
+  if (!(await post("move", { action, nodes, name, value }))) return false;
+  chosen.clear();
+  showNotice();
+  return true;
+}
+
+// Shows an input for each part of an operation's value. What the player has typed stays.
+function drawValue(span) {
+  const example = frame.examples[$("operations").value] ?? null;
+  const parts = example === null ? [] : typeof example === "object" ? Object.entries(example) : [["", example]];
+  const labels = Array.isArray(example) && parts.length === 2 ? ["key", "value"] : parts.map(([name]) => name);
+  parts.forEach(([, value], number) => {
+    const text = typeof value === "string" ? value : JSON.stringify(value);
+    add(add(span, "label", {}, labels[number]), "input", { value: text, size: Math.max(2, text.length), "aria-label": labels[number] || "value" });
+  });
+}
+
+function typedValue() {
+  const example = frame.examples[$("operations").value];
+  const values = [...$("value").querySelectorAll("input")].map(({ value }) => {
+    try {
+      return JSON.parse(value);
+    } catch {
+      return value;
+    }
+  });
+  if (Array.isArray(example)) return values;
+  return example && typeof example === "object" ? Object.fromEntries(Object.keys(example).map((key, at) => [key, values[at]])) : values[0];
+}
+
+function showMessage({ id, from, to, type, content, isLost }) {
+  if (setup.speeds.length) post("time", { action: "stop", value: shownNs / 1e9 });
+  $("message").hidden = false;
+  $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": it is lost" : ""}`;
+  $("content").textContent = content.replaceAll(',"', ', "');
+  $("drop").hidden = isLost || !setup.speeds.length;
+  $("drop").onclick = () => move("drop", [], "", id);
 }
 
 function choose(name) {
@@ -56,22 +93,35 @@ function showNotice(refusal = "") {
   const fallback = setup.has_leader ? " Without a choice, it hits the leader." : "";
   const advice = chosen.size
     ? `Chosen: ${[...chosen].join(", ")}. Now make a move, or choose more nodes.`
-    : `Click nodes (or press 1 to 9), and then a move.${fallback} A click on a link cuts it.`;
+    : `Click nodes, and then a move.${fallback} Click a link to cut it, or a message to read it.`;
   $("notice").textContent = refusal || advice;
   $("notice").classList.toggle("is-refusal", Boolean(refusal));
 }
 
 function listen() {
-  for (const button of document.querySelectorAll("[data-move]")) button.onclick = () => move(button.dataset.move);
-  for (const action of ["pause", "step", "undo"]) $(action).onclick = () => post("time", { action });
+  for (const button of document.querySelectorAll("[data-move]")) {
+    button.onclick = () => move(button.dataset.move, undefined, $(button.dataset.name)?.value);
+  }
+  for (const action of ["pause", "step", "undo", "reset"]) $(action).onclick = () => post("time", { action });
+  $("send").onclick = async () => {
+    if (!(await move("send", undefined, $("operations").value, typedValue()))) return;
+    $("value").dataset.name = ""; // Each write should have a new value.
+    drawn.delete("value");
+  };
+  $("load").onclick = () => (frame.has_load ? move("load-off") : post("time", { action: "load-on" }));
+  $("ask").onclick = () => ([$("ask").hidden, $("hint").hidden] = [true, false]);
+  $("close-cure").onclick = () => post("time", { action: "cure" });
   $("rewind").onclick = () => post("time", { action: "rewind", value: frame.now_ns / 1e9 - REWIND_S });
   $("speed").onchange = () => post("time", { action: "speed", value: Number($("speed").value) });
   $("finish").onclick = () => post("finish");
   // After a click, the space bar must stop time, and not repeat that move.
-  onclick = (event) => event.detail && event.target.closest("button, .node")?.blur();
+  onclick = (event) => {
+    if (event.detail) event.target.closest("button, .node")?.blur();
+    if (event.target.closest("button")) $("message").hidden = true;
+  };
   for (const select of document.querySelectorAll("select")) select.addEventListener("change", () => select.blur());
   onkeydown = (event) => {
-    const isTaken = event.target.closest("select") || (event.key === " " && event.target.closest("button, summary"));
+    const isTaken = event.target.closest("select, input") || (event.key === " " && event.target.closest("button, summary"));
     if (isTaken || event.ctrlKey || event.metaKey || event.altKey || frame?.is_over) return;
     const node = event.key === "Enter" ? event.target.dataset.node : [...places.keys()][event.key - 1];
     const button = [...document.querySelectorAll("[data-key]")].find((each) => each.dataset.key === event.key);
@@ -84,19 +134,33 @@ function listen() {
 
 // The cluster.
 
+// The nodes stand on two arcs, and each has its data beside it. The clients are at the top, between the arcs.
 function buildCluster() {
-  const count = picture.nodes.length, radius = Math.min(32, 400 / count);
-  const angles = picture.nodes.map((_, number) => (2 * Math.PI * number) / count);
-  const depth = Math.max(1, ...angles.map((angle) => 1 - Math.cos(angle)));
+  const count = picture.nodes.length, rows = Math.ceil(count / 2), middle = STAGE.width / 2;
+  const radius = Math.min(STAGE.radius, STAGE.height / rows / 2 - 6), height = Math.min(220, STAGE.height / rows);
+  $("cluster").classList.toggle("is-roomy", rows <= 2);
+  const client = add($("nodes"), "g", { class: "client", transform: `translate(${middle} 12)` });
+  add(client, "rect", { x: -32, y: -11, width: 64, height: 22, rx: 6 });
+  add(client, "text", { y: 5 }, "clients");
   picture.nodes.forEach(({ name }, number) => {
-    const x = 340 + 260 * Math.sin(angles[number]), y = 76 + (290 * (1 - Math.cos(angles[number]))) / depth;
-    const side = y < 200 ? -1 : 1; // The words stand outside, where no link runs.
-    const node = add($("nodes"), "g", { transform: `translate(${x} ${y})`, "data-node": name, role: "button", tabindex: 0 });
-    add(node, "circle", { class: "ring", r: radius + 6 });
-    add(node, "circle", { class: "body", r: radius });
-    add(node, "text", { class: "name", y: 6 }, name);
-    add(node, "text", { class: "status", y: 5 + side * (radius + 16) });
-    add(node, "text", { class: "roles", y: 5 + side * (radius + 32) });
+    const side = number < rows ? -1 : 1, size = side < 0 ? rows : count - rows;
+    const y = STAGE.height / 2 + ((number % rows) - (size - 1) / 2) * height;
+    const x = middle + side * (middle - STAGE.card - radius - 10) * Math.cos((2.3 * (y - STAGE.height / 2)) / STAGE.height);
+    const node = add($("nodes"), "g", { "data-node": name, role: "button", tabindex: 0 });
+    add(node, "line", { class: "tie", x1: x, y1: y, x2: middle + side * (middle - STAGE.card), y2: y });
+    add(node, "circle", { class: "ring", cx: x, cy: y, r: radius + 6 });
+    add(node, "circle", { class: "body", cx: x, cy: y, r: radius });
+    add(node, "text", { class: "name", x, y: y + 6 }, name);
+    const left = side < 0 ? 0 : STAGE.width - STAGE.card;
+    const frameOfCard = add(node, "foreignObject", { x: left, y: y - height / 2, width: STAGE.card, height });
+    const card = add(frameOfCard.appendChild(document.createElement("div")), "div", { class: "card" });
+    const head = add(card, "header");
+    add(head, "b", {}, name);
+    add(head, "b", { class: "status" });
+    add(head, "span", { class: "roles" });
+    add(card, "div", { id: `data-${number}`, class: "items" });
+    add(card, "div", { id: `timeouts-${number}`, class: "timeouts" });
+    add(card, "div", { class: "answer" });
     node.onclick = () => choose(name);
     for (const [other, place] of places) {
       const link = add($("links"), "g", { class: "link", "data-from": other, "data-to": name });
@@ -108,7 +172,7 @@ function buildCluster() {
 }
 
 function drawNodes() {
-  for (const { name, roles, status, is_leader, is_in_doubt } of picture.nodes) {
+  for (const { name, roles, status, is_leader, is_in_doubt, last_answer } of picture.nodes) {
     const { node } = places.get(name);
     const ofMoves = frame.faults.filter(([, , , nodes]) => nodes.includes(name)).map(([, , state]) => state);
     const states = new Set([is_leader && "leader", is_in_doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
@@ -117,6 +181,8 @@ function drawNodes() {
     node.setAttribute("aria-pressed", chosen.has(name));
     node.querySelector(".status").textContent = words;
     node.querySelector(".roles").textContent = roles.join(", ");
+    const answer = node.querySelector(".answer");
+    answer.title = answer.textContent = last_answer && `last answer: ${last_answer}`;
   }
   const cuts = new Set(picture.cuts.map(String));
   for (const link of $("links").children) link.classList.toggle("is-cut", cuts.has(`${link.dataset.from},${link.dataset.to}`));
@@ -127,29 +193,35 @@ function drawFlights() {
   requestAnimationFrame(drawFlights);
   if (!picture) return;
   const isRunning = !(frame.is_paused || frame.waits_for || frame.is_over);
-  const nowNs = frame.now_ns + (isRunning ? Math.min(2 * POLL_MS, performance.now() - frameAtMs) * 1e6 * frame.speed : 0);
-  const leastNs = MIN_FLIGHT_MS * 1e6 * frame.speed;
+  shownNs = frame.now_ns + (isRunning ? Math.min(2 * POLL_MS, performance.now() - frameAtMs) * 1e6 * frame.pace : 0);
+  const leastNs = MIN_FLIGHT_MS * 1e6 * frame.pace;
   const flights = picture.flights
-    .map(([from, to, type, sentNs, arrivedNs]) => {
+    .map(([id, from, to, type, sentNs, arrivedNs, isPeriodic, content]) => {
       const lengthNs = Math.max(leastNs, arrivedNs === null ? 2e7 : arrivedNs - sentNs);
-      return { from, to, type, isLost: arrivedNs === null, share: (nowNs - sentNs) / lengthNs };
+      return { id, from, to, type, isPeriodic, content, isLost: arrivedNs === null, share: (shownNs - sentNs) / lengthNs };
     })
     .filter(({ share, isLost }) => share >= 0 && share < (isLost ? 0.5 : 1));
   redraw("flights", flights, (group) => {
     const labelled = new Set(); // One label is enough for a broadcast.
-    for (const { from, to, type, isLost, share } of flights) {
-      if (!colours.has(type)) colours.set(type, colours.size % COLOURS);
-      const start = places.get(from), end = places.get(to), way = 0.14 + 0.72 * share; // From rim to rim.
-      const transform = `translate(${start.x + (end.x - start.x) * way} ${start.y + (end.y - start.y) * way})`;
-      const flight = add(group, "g", { transform, class: `colour-${colours.get(type)}${isLost ? " is-lost" : ""}` });
-      add(flight, "circle", { r: 6 });
-      if (!labelled.has(type)) add(flight, "text", { y: from < to ? -10 : 19 }, type);
+    for (const each of flights) {
+      const { from, to, type, isLost, isPeriodic, share } = each;
+      if (!kinds.has(type)) kinds.set(type, kinds.size);
+      const [start, end] = [from, to].map((name) => places.get(name) ?? { x: STAGE.width / 2, y: 12 });
+      const dx = end.x - start.x, dy = end.y - start.y, length = Math.hypot(dx, dy), rim = (STAGE.radius + 8) / length;
+      const way = rim + (1 - 2 * rim) * share, lane = 5 / length; // From rim to rim, and each direction on its own side.
+      const transform = `translate(${start.x + dx * way - dy * lane} ${start.y + dy * way + dx * lane})`;
+      const classes = ["flight", `colour-${kinds.get(type) % COLOURS}`, isLost && "is-lost", isPeriodic && "is-periodic"];
+      const flight = add(group, "g", { transform, class: classes.filter(Boolean).join(" "), "data-type": type });
+      add(flight, "circle", { r: 13 });
+      add(flight, "text", { class: "sign" }, SIGNS[kinds.get(type) % SIGNS.length]);
+      if (!labelled.has(type) && !isPeriodic) add(flight, "text", { class: "label", y: from < to ? -13 : 22 }, type);
       labelled.add(type);
+      flight.onpointerdown = () => showMessage(each); // It has moved on before a click would end.
     }
   });
-  redraw("legend", colours.size, (legend) => {
-    if (colours.size) add(legend, "span", {}, "Messages (○ is lost):");
-    for (const [type, colour] of colours) add(legend, "span", { class: `colour-${colour}` }, `● ${type}`);
+  redraw("legend", kinds.size, (legend) => {
+    if (kinds.size) add(legend, "span", {}, "Messages (hollow if lost):");
+    for (const [type, kind] of kinds) add(legend, "span", { class: `colour-${kind % COLOURS}` }, `${SIGNS[kind % SIGNS.length]} ${type}`);
   });
 }
 
@@ -163,30 +235,20 @@ function drawLanes(svg) {
   const bottom = names.length * LANE.height;
   svg.setAttribute("viewBox", `0 0 ${LANE.width} ${bottom + 16}`);
   names.forEach((name, number) => {
-    add(svg, "text", { x: 0, y: number * LANE.height + 15 }, name);
-    bar("lane", name, LANE.left, LANE.width - LANE.left, 0, 20);
+    add(svg, "text", { x: 0, y: number * LANE.height + 12 }, name);
+    bar("lane", name, LANE.left, LANE.width - LANE.left, 0, 16);
   });
   for (const [name, kind, fromNs, toNs] of picture.periods) {
-    const [top, height] = { leads: [0, 3], cut: [17, 3] }[kind] ?? [3, 14];
+    const [top, height] = { leads: [0, 3], cut: [13, 3] }[kind] ?? [3, 10];
     bar(kind, name, x(fromNs), x(toNs) - x(fromNs), top, height);
   }
   for (const [name, timeNs, isServed] of picture.outcomes) {
-    if (places.has(name)) bar(isServed ? "served" : "unserved", name, x(timeNs) - 3, 3, ...(isServed ? [6, 8] : [3, 14]));
+    if (places.has(name)) bar(isServed ? "served" : "unserved", name, x(timeNs) - 3, 3, ...(isServed ? [5, 6] : [3, 10]));
   }
-  add(svg, "rect", { x: x(frame.now_ns), width: 1, y: 0, height: bottom - 6 });
+  add(svg, "rect", { x: x(frame.now_ns), width: 1, y: 0, height: bottom - 3 });
   const stepNs = setup.span_ns / 4;
   for (let ns = Math.ceil(startNs / stepNs) * stepNs; x(ns) < LANE.width - 25; ns += stepNs) {
     add(svg, "text", { x: x(ns), y: bottom + 12 }, `${ns / 1e9} s`);
-  }
-}
-
-function drawStates(table) {
-  const head = add(table, "tr");
-  for (const column of ["", ...picture.columns]) add(head, "th", {}, column);
-  for (const { name, cells } of picture.nodes) {
-    const row = add(table, "tr");
-    add(row, "th", {}, name);
-    for (const cell of cells) add(row, "td", {}, cell);
   }
 }
 
@@ -201,9 +263,36 @@ function drawTimeline(list) {
 // The harm, and the end.
 
 function hint() {
-  if (setup.has_doubt) return "Try this: choose the transaction manager, and crash it at the next vote. Who then waits for it?";
+  if (setup.challenge) return "";
   if (setup.has_leader) return "Try this: crash the leader. Or choose it and one more node, and split them from the others.";
   return "Try this: isolate a node for a while, and watch whether its clients are served.";
+}
+
+function drawComparison(table) {
+  if (!frame.comparison) return;
+  const { remedy, rows, note } = frame.comparison;
+  for (const [label, ...results] of [["", "as played", `with ${remedy}`], ...rows]) {
+    const row = add(table, "tr", { class: label && results[0] !== results[1] ? "differs" : "" });
+    add(row, "th", {}, label);
+    for (const result of results) add(row, label ? "td" : "th", { class: label === "verdict" ? result : "" }, result);
+  }
+  $("cure-note").textContent = note;
+}
+
+function drawClient() {
+  $("client").hidden = !Object.keys(frame.examples).length;
+  redraw("load", frame.has_load, (button) => {
+    button.textContent = frame.has_load ? "Load off" : "Load on";
+    button.title = frame.has_load ? "Stop the other clients, and be the only one" : "Replay your faults under a load, without your operations";
+  });
+  redraw("operations", Object.keys(frame.examples).sort(), (select) => {
+    for (const name of Object.keys(frame.examples)) add(select, "option", { value: name }, name);
+  });
+  // The load keeps using up the examples, and a new one must not replace what the player types.
+  const name = $("operations").value, isTyped = [...$("value").querySelectorAll("input")].some((each) => each.value !== each.defaultValue);
+  const isKept = (isTyped || $("value").contains(document.activeElement)) && $("value").dataset.name === name;
+  if (!isKept) redraw("value", [name, frame.examples[name]], drawValue);
+  $("value").dataset.name = name;
 }
 
 function drawForecast(line) {
@@ -242,18 +331,24 @@ function draw() {
   redraw("faults", frame.faults, (list) => {
     for (const [name, words] of frame.faults) add(list, "button", { title: "End this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
   });
+  $("summary").textContent = [setup.summary, setup.system, frame.conditions].filter(Boolean).join(" · ");
+  $("challenge").classList.toggle("is-met", frame.is_met);
+  if (setup.challenge) $("goal").textContent = `${frame.is_met ? "✓ Challenge met" : "Challenge"}: ${setup.challenge[0]}`;
+  // The offer stays while the verdict is worked out again, because a button must not vanish under the pointer.
+  if (frame.forecast || !frame.has_moves) $("remedies").hidden = !(setup.remedies.length && (frame.is_met || frame.forecast?.has_harm));
+  $("cure").hidden = !frame.comparison;
+  $("past").hidden = Boolean(frame.comparison);
+  redraw("comparison", frame.comparison, drawComparison);
+  drawClient();
   picture = frame.picture ?? picture;
   if (!picture) return;
   if (!places.size) buildCluster();
   drawNodes();
   if (!frame.picture) return;
-  const calm = setup.has_doubt ? "no participant waits for a decision" : setup.has_leader ? "at most one node leads" : "";
-  $("alarm").hidden = !calm;
-  redraw("alarm", picture.alarm, (line) => (line.textContent = picture.alarm || `No alarm: ${calm}.`));
+  redraw("alarm", picture.alarm, (line) => (line.textContent = picture.alarm));
   $("alarm").classList.toggle("is-raised", Boolean(picture.alarm));
-  $("states-part").hidden = !picture.columns.length;
+  drawData();
   redraw("lanes", [frame.now_ns, picture.periods], drawLanes);
-  redraw("states", [picture.columns, picture.nodes.map((node) => node.cells)], drawStates);
   redraw("timeline", picture.timeline, drawTimeline);
 }
 
@@ -261,11 +356,16 @@ async function main() {
   setup = await (await fetch("setup")).json();
   document.title = `${setup.name} - chaosctl play`;
   $("system").textContent = setup.name;
-  $("summary").textContent = [setup.summary, setup.system, setup.conditions].filter(Boolean).join(" · ");
+  $("challenge").hidden = !setup.challenge;
+  $("hint").textContent = setup.challenge?.[1];
+  for (const name of setup.remedies) add($("remedies"), "button", {}, name).onclick = () => post("time", { action: "cure", name });
+  $("operating").hidden = !setup.commands.length;
+  for (const name of setup.commands) add($("commands"), "option", { value: name }, name);
+  document.querySelector('[data-move="drop-next"]').hidden = !setup.speeds.length;
   $("simulation").hidden = !setup.speeds.length;
   for (const speed of setup.speeds) add($("speed"), "option", { value: speed }, speed < 1 ? `${1 / speed} times slower` : "real time");
   $("arming").hidden = !setup.steps.length;
-  for (const step of setup.steps) add($("steps"), "option", { value: step }, step);
+  for (const step of setup.steps) add($("steps"), "option", { value: step }, step.replace(/^message /, ""));
   listen();
   showNotice();
   drawFlights();
@@ -274,7 +374,7 @@ async function main() {
       frame = await (await fetch("frame")).json();
       frameAtMs = performance.now();
     } catch {
-      $("clock").textContent = "chaosctl does not answer. Look at the terminal.";
+      $("clock").textContent = "No answer: see the terminal";
       await new Promise((resolve) => setTimeout(resolve, 1000));
       continue;
     }

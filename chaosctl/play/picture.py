@@ -6,7 +6,7 @@ the states and the timeline are those of the report. All texts are printable, an
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from operator import attrgetter
 from typing import Literal, NamedTuple, TypeVar
@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.files.recorder import Rows
@@ -27,12 +27,14 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
+from chaosctl.play.data import Holding, Item, Timeout, plain_item
 from chaosctl.reports.html.states import Cells, Change, transaction_of
 from chaosctl.reports.sequence.threads import work_id
-from chaosctl.reports.sequence.words import words_for
+from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.reports.timeline.facts import Fact, facts_about_clients, facts_about_nodes
 from chaosctl.reports.wording.formatting import span_text
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.workloads.workload import Workload
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -49,6 +51,7 @@ SAME_MOMENT_NS = 50 * NS_PER_MS
 OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
 
 MAX_FLIGHTS = 300
+MAX_CONTENT_BYTES = 500
 MAX_LINES = 60
 
 Row = TypeVar("Row", Operation, EventRow, FaultRow, MessageRow)
@@ -56,7 +59,7 @@ _time_of = attrgetter("time")
 
 
 class Node(msgspec.Struct):
-    """A node, with a cell for each of the picture's `columns`."""
+    """A node with its data."""
 
     name: str
     roles: list[str]
@@ -64,17 +67,22 @@ class Node(msgspec.Struct):
     status: Literal["running", "paused", "down"]
     is_leader: bool
     is_in_doubt: bool
-    cells: list[str]
+    items: list[Item]
+    timeouts: list[Timeout]
+    last_answer: str
 
 
 class Flight(NamedTuple):
-    """A message between two nodes. One that is lost has no time of arrival."""
+    """A message. One that is lost has no time of arrival, and the end of a client is ""."""
 
+    id: int
     source: str
     dest: str
     type: str
     sent_ns: int
     arrived_ns: int | None
+    is_periodic: bool
+    content: str
 
 
 class Outcome(NamedTuple):
@@ -98,7 +106,6 @@ class Picture(msgspec.Struct):
     """All that the page shows of a run."""
 
     nodes: list[Node]
-    columns: list[str]
     cuts: list[list[str]]
     flights: list[Flight]
     outcomes: list[Outcome]
@@ -113,49 +120,66 @@ class Painter:
 
     def __init__(self, plan: Plan, info: RunInfo) -> None:
         self._info = info
+        self._workload = plan.workload
         self._factor = plan.subject.timeouts.factor
-        self.shows_doubt = DOUBT_CHECK in plan.subject.check_names
+        self._shows_doubt = DOUBT_CHECK in plan.subject.check_names
+        self._captions = {**info.event_captions, **info.key_events}
         self._of_facts = {info.leader_event, info.stepped_down_event, LEADER_SILENT, LEADER_CONFIRMED, *info.milestones}
-        self._event_count = self._outages_ns = 0
+        self._event_count = self._outages_ns = self._now_ns = 0
         self._outage_facts: list[Fact] = []
         self._start_over([])
 
-    def picture(self, rows: Rows, now_ns: int, span_ns: int) -> Picture:
-        """Return the run at `now_ns`, with the availability of the last `span_ns`."""
+    def picture(
+        self,
+        rows: Rows,
+        now_ns: int,
+        span_ns: int,
+        holdings: Mapping[str, Holding] | None = None,
+        sent_ns: Set[int] = frozenset(),
+    ) -> Picture:
+        """Return the run at `now_ns`, with the availability of the last `span_ns`.
+
+        A node without any data in its `holdings` shows what it has reported, as in the report's table of states.
+        `sent_ns` has the times at which the player has sent operations.
+        """
         end = bisect_right(rows.events, now_ns, key=_time_of)
-        if rows.events is not self._events or end < self._event_count:
+        if rows.events is not self._events or now_ns < self._now_ns:
             self._start_over(rows.events)
         for row in rows.events[self._event_count : end]:
-            self._follow(row)
+            self._follow(row, is_followed=bool(sent_ns) and row.time >= min(sent_ns))
         self._event_count = end
 
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
         since_ns = now_ns - span_ns
-        operations = _between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
+        unseen_ns, self._now_ns = min(since_ns, self._now_ns), now_ns
+        operations = _between(rows.operations, unseen_ns - round(info.timeout * NS_PER_S), now_ns)
         recording = Recording(info, operations, self._for_facts, _between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
         current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
         doubts_ns = self._doubts_ns(now_ns)
-        cells = {node: self._cells_of(node) for node in info.nodes}
-        columns = self._cells.columns_to_show(self._filled_columns)
+        held = {node: (holdings or {}).get(node, Holding(0, [], [])) for node in info.nodes}
+        calls = [call for call in workload_calls(recording) if call.completed]
+        self._answers |= {call.node: call for call in sorted(calls, key=attrgetter("ended_ns"))}
 
         down = nodes_down_at(recording, now_ns)
         nodes = [
             Node(
                 name=node,
-                roles=[role for role, hosts in info.placement.items() if node in hosts and len(hosts) < len(cells)],
+                roles=[role for role, hosts in info.placement.items() if node in hosts and len(hosts) < len(held)],
                 status="down" if node in down else "paused" if (node, "paused") in current else "running",
                 is_leader=(node, "leads") in current,
                 is_in_doubt=node in doubts_ns,
-                cells=[cells[node].get(column, "") for column in columns],
+                items=held[node].items or self._reported_items(node),
+                timeouts=held[node].timeouts,
+                last_answer=exchange_words(self._answers[node], self._workload) if node in self._answers else "",
             )
             for node in info.nodes
         ]
         facts = [*self._key_steps, *facts_about_nodes(recording), *self._outages(rows, now_ns)]
+        facts += self._own_operations(rows, now_ns, sent_ns)
         facts = sorted(facts, key=attrgetter("time_ns"))[-MAX_LINES:]
         return Picture(
             nodes=nodes,
-            columns=columns,
             cuts=[
                 cut for each in fault_periods(recording, now_ns + 1) if each.end_ns > now_ns for cut in each.row.cuts
             ],
@@ -175,20 +199,33 @@ class Painter:
             self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
         return self._outage_facts
 
+    def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
+        operations = _between(rows.operations, min(sent_ns), now_ns) if sent_ns else []
+        for call in calls_of(Recording(self._info, operations)):
+            if call.invoked.time in sent_ns:
+                yield Fact(
+                    call.invoked.time, f"you send {call.node}: {typed_words(call, self._workload)}", (), "recovery"
+                )
+                if call.completed:
+                    yield Fact(call.ended_ns, f"{call.node}: {exchange_words(call, self._workload)}", (), "recovery")
+
     # Following the events.
 
     def _start_over(self, events: list[EventRow]) -> None:
         self._events, self._event_count = events, 0
+        self._now_ns = 0
         self._outages_ns = -1
         self._for_facts: list[EventRow] = []
         self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []
+        self._answers: dict[str, Call] = {}  # By node. They outlast the span of a picture.
         self._cells: Cells = Cells(self._info)
         self._filled_columns: set[str] = set()
         self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)  # By node and transaction.
         self._shown_transaction: dict[str, str] = {}
 
-    def _follow(self, row: EventRow) -> None:
+    def _follow(self, row: EventRow, *, is_followed: bool) -> None:
+        """Take the next event. Once the player is the only client, the timeline has room for each step."""
         if row.node not in self._info.nodes:
             return
         for change in self._cells.changes_by(row):
@@ -199,15 +236,16 @@ class Painter:
                 self._shown_transaction[row.node] = change.transaction
 
         work = work_id(self._info, row.fields)
+        is_telling = row.event in self._info.milestones or (row.event in self._info.key_events and not work)
         if row.role == RUNNER or (row.event in self._of_facts and not work):
             self._for_facts.append(row)
-        elif row.event in self._info.key_events and not work:  # The steps of each transaction would be too many.
+        elif row.event in self._captions and (is_followed or is_telling):
             self._add_key_step(row)
-        if work and self.shows_doubt:
+        if work and self._shows_doubt:
             self._of_open_transactions.append(row)
 
     def _add_key_step(self, row: EventRow) -> None:
-        words = words_for(row.event, row.fields, self._info.key_events[row.event])
+        words = words_for(row.event, row.fields, self._captions[row.event])
         last = self._key_steps[-1] if self._key_steps else None
         if last and last.text.endswith(words) and row.time - last.time_ns < SAME_MOMENT_NS * self._factor:
             nodes = tuple(sorted({*last.nodes, row.node}))
@@ -232,13 +270,15 @@ class Painter:
                 self._shown_transaction[prepare.node] = transaction_of(prepare.gid)
         return doubts_ns
 
-    def _cells_of(self, node: str) -> dict[str, str]:
+    def _reported_items(self, node: str) -> list[Item]:
         """Return a node's cells, with those of the one transaction that it is in doubt about, or worked on last."""
         transaction = self._shown_transaction.get(node)
         of_transaction = self._shown[node, transaction] if transaction else {}
-        return self._shown[node, ""] | {
-            column: f"{transaction}: {text}" for column, text in of_transaction.items() if text
+        cells = self._shown[node, ""] | {
+            name: f"{transaction}: {text}" for name, text in of_transaction.items() if text
         }
+        columns = self._cells.columns_to_show(self._filled_columns)
+        return [plain_item(column, cells[column]) for column in columns if cells.get(column)]
 
     def _flights(self, messages: list[MessageRow], now_ns: int) -> Iterator[Flight]:
         """Yield the messages around this time, so that the page can move them until it gets the next picture."""
@@ -247,8 +287,25 @@ class Painter:
         arrivals_ns = {row.id: row.time for row in nearby if row.status == "delivered"}
         sent = [row for row in nearby if row.status == "sent" and row.src != row.dest]
         for row in sorted(sent, key=lambda row: abs(row.time - now_ns)):
-            if row.src in self._info.nodes and row.dest in self._info.nodes:
-                yield Flight(row.src, row.dest, printable(row.type, 30), row.time, arrivals_ns.get(row.id))
+            source, dest = (name if name in self._info.nodes else "" for name in (row.src, row.dest))
+            if source != dest and RUNNER not in (row.src, row.dest):
+                content = printable(bytes(row.body)[:MAX_CONTENT_BYTES].decode(errors="replace"), MAX_CONTENT_BYTES)
+                is_periodic = row.type in self._info.periodic_messages
+                arrived_ns = arrivals_ns.get(row.id)
+                yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_periodic, content)
+
+
+def typed_words(call: Call, workload: Workload) -> str:
+    """Return a request without the fields that a player would not type, such as the number of an account's entry."""
+    invoked = call.invoked
+    if isinstance(invoked.value, dict):
+        invoked = replace(invoked, value=workload.script_value(invoked.f, invoked.value))
+    return request_words(call._replace(invoked=invoked))
+
+
+def exchange_words(call: Call, workload: Workload) -> str:
+    """Return an operation that has ended, such as "read key 1 → ok: value 36"."""
+    return f"{typed_words(call, workload)} → {answer_words(call).removeprefix(f'{call.invoked.f}: ')}"
 
 
 def _between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
@@ -287,5 +344,5 @@ def _alarm(recording: Recording, doubts_ns: dict[str, int]) -> str:
         return f"Split brain: {name_nodes(leaders)} each believe that they lead."
     if nodes := sorted(doubts_ns):
         length = span_text(max(doubts_ns.values()) / NS_PER_S)
-        return f"{name_nodes(nodes)} {is_or_are(nodes)} in doubt: prepared for {length}, and still without a decision."
+        return f"{name_nodes(nodes)} {is_or_are(nodes)} in doubt: no decision for {length}."
     return ""

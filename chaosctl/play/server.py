@@ -24,9 +24,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.play.engine import Control, Engine, Forecast
+from chaosctl.play.engine import Comparison, Control, Engine, Forecast
 from chaosctl.play.game import Command, Refused
 from chaosctl.play.picture import Painter, Picture
+from chaosctl.play.remedies import remedies_of
 from chaosctl.play.simulated import SPEEDS
 from chaosctl.reports import html
 from chaosctl.support.errors import BadInput
@@ -53,6 +54,7 @@ LOOPBACK = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 FILES = {
     "": (Path(__file__).with_name("page.html"), "text/html"),
     "page.js": (Path(__file__).with_name("page.js"), "text/javascript"),
+    "data.js": (Path(__file__).with_name("data.js"), "text/javascript"),
     "play.css": (Path(__file__).with_name("play.css"), "text/css"),
     "report.css": (Path(html.__file__).with_name("templates") / "page.css", "text/css"),
 }
@@ -71,13 +73,14 @@ class Setup(msgspec.Struct):
     name: str
     system: str
     summary: str
-    conditions: str
-    """The load and the network, which may differ from those of the original file."""
     speeds: tuple[float, ...]
     """Empty on processes."""
     steps: list[str]
+    commands: list[str]
+    remedies: list[str]
+    challenge: tuple[str, str] | None
+    """Its goal and its hint."""
     has_leader: bool
-    has_doubt: bool
     span_ns: int
     max_length_ns: int
 
@@ -105,6 +108,13 @@ class Frame(msgspec.Struct):
 
     now_ns: int
     speed: float
+    pace: float
+    """The speed at which time passes now."""
+    conditions: str
+    """The load and the network, which may differ from those of the original file."""
+    has_load: bool
+    examples: dict[str, Any]
+    """A value for each operation that the player can send. A write gets one that is new."""
     is_paused: bool
     waits_for: str
     picture: Picture | None
@@ -112,6 +122,8 @@ class Frame(msgspec.Struct):
     """They come from the moves, so they show at once."""
     has_moves: bool
     forecast: Forecast | None
+    is_met: bool
+    comparison: Comparison | None
     is_over: bool
     result: Result | None
 
@@ -169,11 +181,12 @@ class Server(ThreadingHTTPServer):
             name=printable(experiment.system.subject),
             system=printable(experiment.system.text()),
             summary=printable(pattern.summary) if pattern else "",
-            conditions=game.conditions(),
             speeds=SPEEDS if game.is_simulated else (),
             steps=list(game.steps),
+            commands=list(game.commands),
+            remedies=list(remedies_of(game)),
+            challenge=pattern.challenge[:2] if pattern and pattern.challenge and game.is_simulated else None,
             has_leader=game.info.leader_event is not None,
-            has_doubt=self._painter.shows_doubt,
             span_ns=SPANS_NS[game.is_simulated],
             max_length_ns=self._engine.max_length_ns,
         )
@@ -187,19 +200,26 @@ class Server(ThreadingHTTPServer):
             else:
                 engine.advance()
             if not engine.waits_for:
-                picture = self._painter.picture(engine.rows, engine.now_ns, SPANS_NS[game.is_simulated])
+                span_ns, sent_ns = SPANS_NS[game.is_simulated], {move.time_ns for move in game.moves if move.script}
+                picture = self._painter.picture(engine.rows, engine.now_ns, span_ns, engine.holdings(), sent_ns)
             active, armed = game.faults_at(engine.moves_until_ns, engine.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
             return Frame(
                 now_ns=engine.now_ns,
                 speed=engine.speed,
+                pace=engine.pace,
+                conditions=game.conditions(),
+                has_load=game.has_load(game.moves),
+                examples=game.next_examples(engine.rows.operations, engine.now_ns),
                 is_paused=engine.is_paused,
                 waits_for=engine.waits_for,
                 picture=picture,
                 faults=faults,
                 has_moves=any(move.time_ns <= engine.moves_until_ns for move in game.moves),
                 forecast=engine.forecast,
+                is_met=engine.met_ns is not None,
+                comparison=engine.comparison,
                 is_over=engine.is_over,
                 result=self._result,
             )

@@ -15,27 +15,33 @@ from operator import attrgetter
 from pathlib import Path
 
 from chaosctl.analysis.history.files.recorder import Recorder, Rows
-from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredRun
-from chaosctl.experiment.values import TomlTable
-from chaosctl.play.engine import Control, Engine, Forecast
-from chaosctl.play.game import Command, Game, Move, Refused
+from chaosctl.play.data import Holding, Holdings, observed
+from chaosctl.play.engine import Comparison, Control, Engine
+from chaosctl.play.game import Command, Game, Move, Refused, Tables, first_error
 from chaosctl.play.picture import MAX_FLIGHT_NS
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.play.remedies import moves_for, plan_of_costs, remedies_of, with_remedy
+from chaosctl.play.results import COSTS_NOTE, Result, column_of, forecast_of, is_challenge_met
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
+from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run import conclude, conduct, run_in_simulation
-from chaosctl.support.errors import ChaosctlError, RunError
-from chaosctl.support.text import as_sentence, printable
+from chaosctl.support.errors import BadInput, ChaosctlError, RunError
+from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 SPEEDS = (0.01, 0.05, 0.2, 1.0)
 FIRST_SPEED = 0.05
 """A message of 10 ms then travels for 0.2 s."""
 
+FOLLOW_SPEED = 0.02
+FOLLOW_NS = 100 * NS_PER_MS
+"""For so long after the player has sent an operation, the first speed is lowered, so that the eye can follow it."""
+
 LEAD_NS = 8 * NS_PER_S
-"""How far a simulation runs ahead of the page. The next one starts when half of that is used up."""
+"""How far a simulation runs ahead of the page in real time. The next one starts when half of that is used up."""
+MIN_LEAD_NS = 3 * NS_PER_S
 
 MAX_FRAME_S = 0.25
 """A page that asks more rarely is hidden or slow, and must not miss anything."""
@@ -45,10 +51,12 @@ POLL_S = 0.01
 
 
 class Take:
-    """One simulation of some moves, which may still be under way. The page may show it up to `end_ns`."""
+    """One simulation of some moves, which may still be under way. The page may show it between two times."""
 
-    def __init__(self, game: Game, moves: list[Move], end_ns: int) -> None:
+    def __init__(self, game: Game, moves: list[Move], start_ns: int, end_ns: int) -> None:
         self.moves = moves
+        self.holdings = Holdings()
+        self.start_ns = start_ns
         self.end_ns = end_ns
         self.margin_ns = MAX_FLIGHT_NS * game.plan.subject.timeouts.factor
         """It runs this much further, because a message that has not arrived yet would look lost."""
@@ -63,8 +71,12 @@ class Take:
             return 0
         return min(self.end_ns, self._conductor.clock.now_ns() - self.margin_ns)
 
+    def shows(self, moves: list[Move], time_ns: int) -> bool:
+        return self.moves is moves and self.start_ns <= time_ns < self.reached_ns
+
     async def run_load(self, conductor: Conductor) -> None:
         self._conductor = conductor
+        conductor.clock.call_at(self.start_ns, self.holdings.begin)
         with closing(conductor):
             await conductor.start()
             await conductor.run_load_and_faults()
@@ -78,14 +90,22 @@ class Simulated(Engine):
     def __init__(self, game: Game, results: Path) -> None:
         super().__init__(game, results)
         self.speed = FIRST_SPEED
-        self._shown = self._newest = Take(game, [], 0)
+        self._shown = self._newest = Take(game, [], 0, 0)
+        self._wanted_remedy = ""
         self._status = RunStatus()
         """Of the simulation that the main thread runs now. A move interrupts it."""
 
     @property
     def waits_for(self) -> str:
-        is_current = self._shown.moves is self.game.moves and self._shown.reached_ns > self.now_ns
-        return "" if is_current else "Simulating"
+        return "" if self._shown.shows(self.game.moves, self.now_ns) and not self._wanted_remedy else "Simulating"
+
+    @property
+    def pace(self) -> float:
+        is_following = any(move.script and 0 <= self.now_ns - move.time_ns < FOLLOW_NS for move in self.game.moves)
+        return FOLLOW_SPEED if is_following and self.speed == FIRST_SPEED else self.speed
+
+    def holdings(self) -> dict[str, Holding]:
+        return self._shown.holdings.at(self.now_ns)
 
     # The main thread.
 
@@ -93,9 +113,13 @@ class Simulated(Engine):
         next_forecast_s = 0.0
         while not self.is_over:
             moves, now_ns = self.game.moves, self.now_ns
-            if self._newest.moves is not moves or self._newest.end_ns < now_ns + LEAD_NS // 2:
-                self._simulate(moves, max([now_ns, *(move.time_ns for move in moves)]) + LEAD_NS)
+            newest, lead_ns = self._newest, max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
+            if newest.moves is not moves or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
+                self._simulate(moves, now_ns, max([now_ns, *(move.time_ns for move in moves)]) + lead_ns)
                 next_forecast_s = 0.0
+            elif self._wanted_remedy:
+                self._compare(self._wanted_remedy, moves, now_ns)
+                self._wanted_remedy = ""
             elif time.monotonic() >= next_forecast_s and not (self.forecast and self.forecast.time_ns == now_ns):
                 start_s = time.monotonic()
                 self._make_forecast(moves, now_ns)
@@ -104,13 +128,14 @@ class Simulated(Engine):
             else:
                 time.sleep(POLL_S)
 
-    def _simulate(self, moves: list[Move], end_ns: int) -> None:
-        take = Take(self.game, moves, end_ns)
+    def _simulate(self, moves: list[Move], start_ns: int, end_ns: int) -> None:
+        take = Take(self.game, moves, start_ns, end_ns)
         ending = end_ns + take.margin_ns, self.game.tables(moves, self.rows.faults)
         self._newest, self._status = take, take.status
         with self._saving_at_errors(*ending):
             if self._is_wanted(moves):
-                host_simulation_in_memory(take.run_load, self.game.plan_until(*ending), take.recorder, take.status)
+                plan = observed(self.game.plan_until(*ending), take.holdings)
+                host_simulation_in_memory(take.run_load, plan, take.recorder, take.status)
         if not (take.status.complete or take.status.interrupted) and self._is_wanted(moves):
             # It has reached a limit, such as a busy loop. The report on the saved file will explain that.
             self.max_length_ns = max(0, take.reached_ns - NS_PER_MS)
@@ -118,38 +143,66 @@ class Simulated(Engine):
     def _make_forecast(self, moves: list[Move], now_ns: int) -> None:
         if not moves or moves[0].time_ns > now_ns:
             return
-        end_ns, faults = self._ending_at(moves, now_ns, self._newest.recorder.rows())
-        recorder = Recorder.in_memory()
-        status = self._status = RunStatus()
-        with self._saving_at_errors(end_ns, faults):
-            plan = self.game.plan_until(end_ns, faults)
-            if self._is_wanted(moves):
-                host_simulation_in_memory(conduct, plan, recorder, status)
-        if not self._is_wanted(moves):
+        end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
+        with self._saving_at_errors(end_ns, tables):
+            result = self._judge(self.game.plan_until(end_ns, tables), moves, now_ns)
+        if result and self._is_wanted(moves):
+            self.forecast = forecast_of(result, now_ns, end_ns)
+            if self.met_ns is None and is_challenge_met(result, now_ns, end_ns):
+                self.met_ns = now_ns
+
+    def _compare(self, remedy: str, moves: list[Move], now_ns: int) -> None:
+        rows = self._newest.recorder.rows()
+        end_ns, tables = self._ending_at(moves, now_ns, rows)
+        cured = with_remedy(self.game, remedy)
+        cured_tables, left_out = moves_for(cured, tables, rows.faults, end_ns)
+        changes = " and ".join(remedies_of(self.game)[remedy])
+        note = f"{COSTS_NOTE} To keep the remedy, {f'set {changes}' if changes else 'remove system.broken'}."
+        note += f" It cannot repeat these moves: {', '.join(left_out)}." * bool(left_out)
+        try:
+            plans = [(self.game.plan_until(end_ns, tables), plan_of_costs(self.game))]
+            plans += [(cured.plan_until(end_ns, cured_tables), plan_of_costs(cured))]
+        except BadInput as error:
+            self.comparison = Comparison(remedy, [], printable(f"It does not fit this game: {first_error(error)}"))
             return
-        result = conclude(plan, None, recorder, status)
-        experiment = StoredExperiment(highlight=plan.experiment.highlight)
-        run = StoredRun(Path(), {}, result.recording, result.verdict, result.metrics, experiment)
-        summary = summary_of(run)
-        is_explained = summary.consistency.result == "fail" or not summary.reasons
-        why = summary.consistency.value if is_explained else summary.reasons[0]
-        metrics = "; ".join(f"{row.name}: {row.value}" for row in (summary.downtime, *summary.metrics))
+
+        columns = []
+        for pair in plans:
+            with self._saving_at_errors(end_ns, tables):
+                result, without_faults = (self._judge(plan, moves, now_ns) for plan in pair)
+            if not (result and without_faults):
+                return
+            columns.append(column_of(result, without_faults, {move.time_ns for move in moves if move.script}))
+        left, right = columns
+        both = [(label, left[label], right[label]) for label in left if left[label] or right[label]]
+        self.comparison = Comparison(remedy, both, printable(note))
+
+    def _judge(self, plan: Plan, moves: list[Move], now_ns: int) -> Result | None:
+        """Simulate a whole run, and look at its data at `now_ns`. Return None if a move comes meanwhile."""
+        recorder, holdings = Recorder.in_memory(), Holdings()
+        status = self._status = RunStatus()
+
+        async def look_and_conduct(conductor: Conductor) -> None:
+            conductor.clock.call_at(now_ns, holdings.look_once)
+            await conduct(conductor)
+
         if self._is_wanted(moves):
-            self.forecast = Forecast(now_ns, end_ns, result.verdict.verdict, as_sentence(printable(why)), metrics)
+            host_simulation_in_memory(look_and_conduct, observed(plan, holdings), recorder, status)
+        return Result(conclude(plan, None, recorder, status), holdings.at(now_ns)) if self._is_wanted(moves) else None
 
     @contextmanager
-    def _saving_at_errors(self, end_ns: int, faults: list[TomlTable]) -> Iterator[None]:
+    def _saving_at_errors(self, end_ns: int, tables: Tables) -> Iterator[None]:
         try:
             yield
         except ChaosctlError as error:
-            self.game.save(end_ns, faults)
+            self.game.save(end_ns, tables)
             raise RunError(f"{error}\nthe game that has led to this is in {self.game.file}") from error
 
     def _is_wanted(self, moves: list[Move]) -> bool:
         """Return whether these are still the moves. Ask after setting `_status`, or a move could miss that status."""
         return moves is self.game.moves and not self.is_over
 
-    def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, list[TomlTable]]:
+    def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, Tables]:
         return self.game.end_ns(now_ns, rows.faults), self.game.tables(moves, rows.faults, until_ns=now_ns)
 
     def finish(self) -> Path:
@@ -169,31 +222,43 @@ class Simulated(Engine):
     def advance(self) -> None:
         elapsed_s = min(MAX_FRAME_S, time.monotonic() - self.watched_s)
         newest = self._newest
-        has_caught_up = newest.moves is self.game.moves and newest.reached_ns > self.now_ns
         # Without a move, a new take only reaches further, so the old one serves until it is overtaken.
-        if has_caught_up and (self._shown.moves is not newest.moves or newest.reached_ns >= self._shown.reached_ns):
+        is_better = newest.reached_ns >= self._shown.reached_ns or not self._shown.shows(self.game.moves, self.now_ns)
+        if is_better and newest.shows(self.game.moves, self.now_ns):
             self._shown, self.rows = newest, newest.recorder.rows()
         if not (self.is_paused or self.waits_for):
-            self._go_to(self.now_ns + round(elapsed_s * self.speed * NS_PER_S))
+            self._go_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
         super().advance()
 
     def move(self, command: Command) -> None:
         self.require_start()
-        self.now_ns = self.game.make_move(command, self.now_ns, self.rows.faults).time_ns
+        self.now_ns = self.game.make_move(command, self.now_ns, self.rows).time_ns
         self._saw_new_moves()
 
     def control(self, control: Control) -> None:
         match control.action:
             case "pause":
-                self.is_paused = not self.is_paused
+                self.is_paused, self.comparison = not self.is_paused, None
             case "speed" if control.value in SPEEDS:
                 self.speed = control.value
             case "step" if not self.waits_for:
                 self.is_paused = True
                 self._go_to(self._next_row_ns())
-            case "rewind":
+            case "rewind" | "stop":
+                self.is_paused = self.is_paused or control.action == "stop"
                 self.now_ns = round(max(0, min(self.now_ns, control.value * NS_PER_S)))
-                self.forecast = None
+                self._forget_results()
+            case "reset":
+                self.is_paused, self.now_ns, self.game.moves = False, 0, []
+                self._saw_new_moves()
+            case "load-on":
+                self.game.turn_load_on()
+                self.met_ns = None
+                self._saw_new_moves()
+            case "cure":
+                if control.name and control.name not in remedies_of(self.game):
+                    raise Refused("There is no such remedy.")
+                self.is_paused, self.comparison, self._wanted_remedy = True, None, control.name
             case "undo":
                 moves = [move for move in self.game.moves if move.time_ns <= self.now_ns]
                 if not moves:
@@ -202,8 +267,13 @@ class Simulated(Engine):
                 self._saw_new_moves()
 
     def _saw_new_moves(self) -> None:
-        self.forecast = None
+        self._forget_results()
         self._status.interrupted = True
+
+    def _forget_results(self) -> None:
+        self.forecast = self.comparison = None
+        if self.met_ns is not None and self.met_ns > self.now_ns:
+            self.met_ns = None
 
     def _go_to(self, time_ns: int) -> None:
         self.now_ns = max(self.now_ns, min(time_ns, self._shown.reached_ns - 1))

@@ -15,6 +15,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 PATIENCE_S = 120
+SELECT_ALL = "\ue009a\ue000"  # WebDriver's keys: Ctrl-A, and then release Ctrl.
 
 
 def wait_for(condition: Callable[[], Any]) -> Any:
@@ -85,15 +86,39 @@ class Page:
     def __init__(self, browser: Any, player: Player) -> None:
         self.browser = browser
         browser.get(player.address)
-        wait_for(lambda: browser.find_elements("css selector", "#lanes .served"))
+        wait_for(lambda: self.texts("#lanes .served") or ("Load on" in self.texts("#load") and self.texts(".card")))
 
     def click(self, *selectors: str) -> None:
         for selector in selectors:
             self.browser.find_element("css selector", selector).click()
 
     def move(self, action: str, *nodes: str) -> None:
-        self.click(*(f'[data-node="{node}"] .name' for node in nodes), f'[data-move="{action}"]')
+        self._choose_and_click(nodes, f'[data-move="{action}"]')
+
+    def send(self, operation: str, node: str, *values: object) -> None:
+        """Send an operation, with the page's example unless there are `values`."""
+        self.click(f'#operations [value="{operation}"]')
+        wait_for(lambda: self.browser.find_elements("css selector", f'#value[data-name="{operation}"]'))
+        for number, value in enumerate(values):
+            field = self.browser.find_elements("css selector", "#value input")[number]
+            field.click()
+            field.send_keys(SELECT_ALL, str(value))
+        self._choose_and_click([node], "#send")
+
+    def _choose_and_click(self, nodes: Sequence[str], button: str) -> None:
+        self.click(*(f'[data-node="{node}"] .name' for node in nodes), button)
         wait_for(lambda: not self.texts('[aria-pressed="true"]') or self.texts(".is-refusal"))
+
+    def speed(self, factor: float) -> None:
+        self.click(f'#speed [value="{factor:g}"]')
+
+    def cure(self, remedy: str) -> dict[str, tuple[str, str]]:
+        """Try a remedy, and return both results by their label."""
+        wait_for(lambda: self.browser.find_element("id", "remedies").is_displayed())
+        self.click(f"#remedies button:nth-of-type({self.texts('#remedies button').index(remedy) + 1})")
+        self.wait_for_text("#comparison th", re.escape(remedy))
+        cells = self.texts("#comparison :is(th, td)")
+        return {label: (played, cured) for label, played, cured in zip(*[iter(cells)] * 3, strict=True)}
 
     def press(self, key: str) -> None:
         self.browser.find_element("tag name", "body").send_keys(key)

@@ -1,6 +1,7 @@
 """What the moves of a game become, without a server."""
 
 import random
+import re
 import shutil
 import threading
 import tomllib
@@ -11,18 +12,23 @@ from typing import get_args
 import msgspec
 import pytest
 
+from chaosctl import api
+from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.experiment.library import experiment_names, find_experiment
+from chaosctl.experiment.library import experiment_names
 from chaosctl.patterns import PATTERNS
 from chaosctl.play.engine import Control
 from chaosctl.play.game import Action, Command, Game, Refused
 from chaosctl.play.picture import Painter
+from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
 from chaosctl.play.simulated import Simulated
 from chaosctl.reports.wording.formatting import span_text
-from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL
 from tests.play.player import EXAMPLES, wait_for
+
+NO_ROWS = Rows([], [], [], [])
 
 
 @contextmanager
@@ -47,6 +53,28 @@ def until(time_ns, rows):
     return [msgspec.json.encode(row) for row in rows if row.time <= time_ns]
 
 
+def random_command(chance, engine):
+    game, action = engine.game, chance.choice(get_args(Action))
+    nodes = chance.sample(game.info.nodes, min(len(game.info.nodes), chance.choice([1, 1, 2])))
+    if action == "send":
+        return Command(
+            action, nodes, *chance.choice([*game.next_examples(engine.rows.operations, engine.now_ns).items()])
+        )
+    sent = [row.id for row in engine.rows.messages if row.time <= engine.now_ns]
+    return Command(
+        action,
+        nodes,
+        chance.choice([*(game.commands if action == "operate" else game.steps), ""]),
+        max(sent, default=0),
+    )
+
+
+def try_remedy(engine, remedy):
+    """Return both results by their label."""
+    engine.control(Control("cure", name=remedy))
+    return {label: results for label, *results in wait_for(lambda: engine.comparison).rows}
+
+
 @pytest.mark.scaled
 @pytest.mark.parametrize("seed", range(10 if IS_FULL else 1))
 @pytest.mark.parametrize("pattern", PATTERNS)
@@ -56,38 +84,45 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         game = engine.game
         painter = Painter(game.plan, game.info)
         go_to(engine, 700)
-        for _ in range(12):
-            nodes = chance.sample(game.info.nodes, min(len(game.info.nodes), chance.choice([1, 1, 2])))
+        for _ in range(16):
             with suppress(Refused):
-                engine.move(Command(chance.choice(get_args(Action)), nodes, chance.choice([*game.steps, ""])))
+                engine.move(random_command(chance, engine))
             if chance.random() < 0.1 and game.moves:
                 engine.control(Control("undo"))
             go_to(engine, engine.now_ns // NS_PER_MS + chance.choice([0, 30, 200]))
-            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S)
+            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.holdings())
+            assert "cannot be shown" not in [item.name for node in picture.nodes for item in node.items]
             active, _armed = game.faults_at(engine.now_ns, engine.rows.faults)
             crashed = {node for fault in active if fault.state == "down" for node in fault.nodes}
             assert crashed <= {node.name for node in picture.nodes if node.status == "down"}
-        assert picture == Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
+        assert picture == Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, NS_PER_S, engine.holdings())
+        for remedy in remedies_of(game):
+            assert try_remedy(engine, remedy)
     run = read_run(engine.finish())
     recording, now_ns = run.recording, engine.now_ns
     assert game.moves
     saved = recording.operations, recording.events, recording.messages()
     for rows, played in zip(saved, (engine.rows.operations, engine.rows.events, engine.rows.messages), strict=True):
         assert until(now_ns, rows) == until(now_ns, played)
-    assert run.verdict.verdict != "fail" or pattern == "split-brain", run.verdict.why
+    assert run.verdict.verdict != "fail" or pattern in ("split-brain", "eventual", "no-partition"), run.verdict.why
 
 
 @pytest.mark.thorough
-def test_every_built_in_experiment_of_a_pattern_opens():
-    for name in experiment_names():
-        if "pattern" in tomllib.loads(find_experiment(name).read_text())["system"]:
+def test_every_shipped_pattern_and_service_opens():
+    shutil.copytree(EXAMPLES, "examples")
+    examples = [str(file) for file in Path("examples").rglob("*.toml") if "system" in tomllib.loads(file.read_text())]
+    for name in [*experiment_names(), *examples]:
+        try:
             assert Game(name, [], on_processes=False).plan.experiment.faults == []
+        except ChaosctlError as error:
+            if not re.search("an application cannot be played|[Ii]nstall", str(error)):
+                raise
 
 
 def game_after(*commands):
     game = Game("raft", [], on_processes=False)
     for number, command in enumerate(commands, 1):
-        game.make_move(Command(*command), number * NS_PER_S, [])
+        game.make_move(Command(*command), number * NS_PER_S, NO_ROWS)
     return game
 
 
@@ -104,6 +139,11 @@ WITHOUT_EFFECT = {
     "armed already": [("arm", ["n1"], "message vote")] * 2,
     "of n2 is armed already": [("arm", ["n2"], "message vote"), ("crash", ["n1", "n2"])],
     "choose a step": [("arm", ["n1"], "nothing")],
+    "needs a running node among n1": [("crash", ["n1"]), ("operate", ["n1"], "stand")],
+    "load is off already": [("load-off",), ("load-off",)],
+    "the one node that gets": [("send", ["n1", "n2"], "read", 0)],
+    "a write takes": [("send", ["n1"], "write", 7)],
+    "not under way": [("drop", [], "", 1)],
     "no node n9": [("crash", ["n9"])],
 }
 
@@ -112,7 +152,7 @@ WITHOUT_EFFECT = {
 def test_a_move_without_effect_is_refused(why, commands):
     game = game_after(*commands[:-1])
     with pytest.raises(Refused, match=why):
-        game.make_move(Command(*commands[-1]), 9 * NS_PER_S, [])
+        game.make_move(Command(*commands[-1]), 9 * NS_PER_S, NO_ROWS)
     assert len(game.moves) == len(commands) - 1
 
 
@@ -120,7 +160,7 @@ def test_the_file_has_each_fault_with_its_times_but_no_crash_that_waited_in_vain
     game = game_after(
         ("pause", ["n2"]), ("crash", ["n2"]), ("restart",), ("crash", ["n2"]), ("arm", ["n1"], "message vote")
     )
-    assert game.tables(game.moves, [], until_ns=9 * NS_PER_S) == [
+    assert game.tables(game.moves, [], until_ns=9 * NS_PER_S).faults == [
         {"name": "pause-n2", "kind": "pause", "target": "n2", "at": "1.001s", "duration": "1s"},
         {"name": "crash-n2", "kind": "crash", "target": "n2", "at": "2.001s", "duration": "1s"},
         {"name": "crash-n2-2", "kind": "crash", "target": "n2", "at": "4.001s"},
@@ -129,8 +169,8 @@ def test_the_file_has_each_fault_with_its_times_but_no_crash_that_waited_in_vain
 
 def test_a_move_after_a_rewind_replaces_the_later_ones():
     game = game_after(("crash", ["n1"]), ("restart",), ("crash", ["n2"]))
-    game.make_move(Command("slow", ["n3"]), 1500 * NS_PER_MS, [])
-    assert [(each["name"], "duration" in each) for each in game.tables(game.moves, [])] == [
+    game.make_move(Command("slow", ["n3"]), 1500 * NS_PER_MS, NO_ROWS)
+    assert [(each["name"], "duration" in each) for each in game.tables(game.moves, []).faults] == [
         ("crash-n1", False),
         ("slow-n3", False),
     ]
@@ -185,7 +225,7 @@ def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
 def test_a_game_is_saved_even_if_its_pattern_is_gone():
     shutil.copytree(EXAMPLES / "chain", "chain")
     engine = Simulated(Game("chain/chain.py", [], on_processes=False), Path("results"))
-    engine.game.make_move(Command("pause", ["n2"]), NS_PER_S, [])
+    engine.game.make_move(Command("pause", ["n2"]), NS_PER_S, NO_ROWS)
     Path("chain/chain.py").unlink()
     with pytest.raises(RunError, match=r"is in chain/chain-played\.toml"):
         engine.play()
@@ -208,3 +248,103 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     downtime_s = read_run(engine.finish()).metrics.value("downtime")
     assert 1 < downtime_s < 1.6
     assert f"clients are not served for {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
+
+
+def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
+    Path("mine.toml").write_text("""
+        system = { pattern = "raft", nodes = 3 }
+        faults = [{ kind = "crash", target = "leader", at = "1s" }]
+        expect.thresholds = [{ metric = "takeover-time", max = "1ms" }]
+    """)
+    with simulating("mine.toml", "seed=1") as engine:
+        assert "cannot measure a threshold on takeover-time" in engine.game.text_without_moves()
+        go_to(engine, 1000)
+        engine.move(Command("crash", [[row.node for row in engine.rows.events if row.event == "became_leader"][-1]]))
+    assert "takeover-time" in read_run(engine.finish()).verdict.why
+
+
+def test_turning_the_load_off_keeps_the_data_so_far():
+    with simulating("tcc") as engine:
+        go_to(engine, 1500)
+        engine.move(Command("load-off"))
+        before = [row.value for row in engine.rows.operations if row.type == "invoke" and row.time <= engine.now_ns]
+        go_to(engine, 4000)
+        balances = {
+            cell.key: int(cell.text) for node in ("n2", "n3") for cell in engine.holdings()[node].items[0].cells
+        }
+    assert [row.value for row in engine.rows.operations if row.type == "invoke"] == before
+    paid = sum(each["amount"] * (1 if each["from"] == "a0" else -1) for each in before)
+    assert balances == {"a0": 100 - paid, "a1": 100 + paid} != {"a0": 100, "a1": 100}
+
+
+NOTES = """
+from chaosctl import Countdown, Log, Pattern, Role, Table, Value
+from chaosctl.patterns.replication.key_value import Write, WriteOk
+
+
+class Notes(Role):
+    async def start(self):
+        self.count = 0
+
+    def variables(self):
+        return {
+            "in memory": self.count,
+            "last": Value("last"),
+            "keys": Table("key/", int, lambda value: value + 1),
+            "log": Log("log/", committed=[1]),
+            "hesitation": Countdown(self.on_write),
+        }
+
+    async def on_write(self, write: Write):
+        self.count += 1
+        self.store.put(f"key/{write.key}", write.value)
+        self.store.put(f"log/{self.count}", write.value)
+        self.store.put("last", write.value)
+        await self.sleep(0.1)
+        await self.store.sync()
+        await self.reply(write, WriteOk())
+
+
+NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",), game=("system.nodes=1", "workload.rate=0"))
+"""
+
+
+def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
+    def shown():
+        items = engine.holdings()["n1"].items
+        return {item.name: [(cell.key, cell.text, cell.is_unsynced) for cell in item.cells] for item in items}
+
+    Path("notes.py").write_text(NOTES)
+    with simulating("notes.py") as engine:
+        for time_ms, value in ((0, 7), (500, 8)):
+            go_to(engine, time_ms)
+            engine.move(Command("send", [], "write", ["k", value]))
+        go_to(engine, 550)
+        assert shown() == {
+            "in memory": [("", "2", False)],
+            "last": [("", "8", True)],
+            "keys": [("k", "9", True)],
+            "log": [(1, "7", False), (2, "8", True)],
+        }
+        assert engine.holdings()["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
+
+        engine.move(Command("crash", ["n1"]))
+        go_to(engine, 560)
+        assert shown() == {"last": [("", "7", False)], "keys": [("k", "8", False)], "log": [(1, "7", False)]}
+        engine.control(Control("rewind", 0.3))
+        go_to(engine, 300)
+        assert shown()["in memory"] == [("", "1", False)]
+
+
+def test_no_run_or_sweep_pays_for_the_data_of_a_game(monkeypatch):
+    monkeypatch.setattr("chaosctl.node.node.VariableRecorder", None)
+    assert api.run("tcc", simulate=True, overrides={"workload.rate": 5, "expect.thresholds": []}).verdict != "fail"
+
+
+def test_a_broken_variant_is_cured_by_the_correct_protocol():
+    with simulating("split-brain", "system.options.rule=majority") as engine:
+        assert remedies_of(engine.game) == {}
+    game = Game("leader-workers/no-epoch", [], on_processes=False)
+    [remedy] = remedies_of(game)
+    assert plan_of_costs(game).experiment.system.broken
+    assert not plan_of_costs(with_remedy(game, remedy)).experiment.system.broken

@@ -1,4 +1,4 @@
-"""The sections "Try it by hand" of the guide end as they say."""
+"""Moves in the experiments of the guide end as its text says. test_challenges.py plays "Try it by hand"."""
 
 import pytest
 
@@ -15,13 +15,13 @@ SPLIT = [("split", ["n1", "n2"])]
 EVERY_NODE = {"n1", "n2", "n3", "n4", "n5"}
 
 CLAIMS = [
-    ("leader-workers", [("crash", ["n1"])], "pass", {"n2", "n3", "n4", "n5"}),
+    ("leader-workers/hot-automatic", [("crash", ["n1"])], "pass", {"n2", "n3", "n4", "n5"}),
     ("leader-workers/none", [("crash", ["n1"])], "pass", set()),
     ("split-brain/two-three-refuses", [("split", ["n1", "n5"])], "pass", {"n2", "n3", "n4"}),
     ("cap/multi-paxos", SPLIT, "pass", {"n3", "n4", "n5"}),
     ("cap/eventual", SPLIT, "fail", EVERY_NODE),
-    ("multi-paxos", THREE_CRASHES[:2], "pass", {"n3", "n4", "n5"}),
-    ("multi-paxos", THREE_CRASHES, "pass", set()),
+    ("multi-paxos/crash", THREE_CRASHES[:2], "pass", {"n3", "n4", "n5"}),
+    ("multi-paxos/crash", THREE_CRASHES, "pass", set()),
     ("capacity/retry-storm workload.rate=80", [("pause", ["n1"]), ("restart",)], "unknown", set()),
 ]
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl import api
+from chaosctl.analysis.history.files.stored_run import read_run
 from tests.play.player import EXAMPLES, Page, playing, wait_for
 
 pytestmark = pytest.mark.processes
@@ -30,6 +31,9 @@ class Rude(Store):
         await super().start()
         self.emit(Said(words="<img src=x onerror=f()>"))
 
+    def variables(self):
+        return {}
+
 
 RUDE = Pattern("rude", "<b>bold</b>", {"store": Rude}, SINGLE.workloads, SINGLE.checks, SINGLE.options)
 """
@@ -44,17 +48,13 @@ def _no_errors_in_the_console(browser):
     assert not errors
 
 
-def faster(page):
-    page.click('#speed [value="0.2"]')
-
-
 def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back(browser):
     with playing("raft-election") as player:
         page = Page(browser, player)
         [leader] = page.texts(".node.leader .name")
         page.press("c")
         page.wait_for_text("#timeline li", rf"{leader} \(leader\) crashes")
-        faster(page)
+        page.speed(0.2)
         wait_for(lambda: set(page.texts(".node.leader .name")) - {leader})
         page.wait_for_text("#legend", "request_vote")
         page.wait_for_text("#forecast", "(?s)PASS.*downtime")
@@ -74,10 +74,10 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
 
 
 def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
-    with playing("split-brain") as player:
+    with playing("split-brain/two-three-both-serve") as player:
         page = Page(browser, player)
         page.move("split", "n1", "n5")
-        faster(page)
+        page.speed(0.2)
         page.wait_for_text("#alarm.is-raised", "n4 and n5 each believe that they lead")
         assert len(page.texts(".link.is-cut")) == 6
 
@@ -99,15 +99,14 @@ def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart
         page = Page(browser, player)
         page.click('#steps [value="message vote"]')
         page.move("arm", "n1")
-        faster(page)
+        page.speed(0.2)
         page.wait_for_text("#alarm.is-raised", "in doubt")
         assert page.texts(".node.down .name") == ["n1"]
         assert page.texts(".node.in-doubt")
-        page.wait_for_text("#states", "prepared")
-        page.wait_for_text("#forecast small", "in-doubt-time")
+        page.wait_for_text(".item", "in doubt")
 
         page.click("#faults button")
-        page.wait_for_text("#alarm", "No alarm")
+        wait_for(lambda: not page.texts("#alarm.is-raised"))
         page.click("#finish")
         assert player.result()[0] == 0
     [fault] = tomllib.loads(Path("two-phase-commit-played.toml").read_text())["faults"]
@@ -120,6 +119,7 @@ def test_the_example_service_loses_writes_in_a_partition(browser):
     with playing("kvd/kvd.toml") as player:
         page = Page(browser, player)
         assert not browser.find_element("id", "undo").is_displayed()
+        page.wait_for_text('[data-node="n1"] .answer', r"last answer: (read|write) key \d.* → ok")
         page.move("isolate", "n1")
         wait_for(lambda: len(page.texts(".link.is-cut")) == 2)
         cut_ns = player.frame()["now_ns"]
@@ -141,6 +141,28 @@ def test_what_a_node_says_is_no_markup(browser):
     Path("rude.py").write_text(MARKUP)
     with playing("rude.py", "--set", "system.nodes=1") as player:
         page = Page(browser, player)
-        page.wait_for_text("#states", "<i>column</i>.*<img src=x")
+        page.wait_for_text(".item", "<i>column</i>.*<img src=x")
         page.wait_for_text("#summary", "<b>bold</b>")
         assert not page.texts("img, i, #summary b")
+
+
+def test_a_click_on_a_message_shows_its_content_and_can_drop_it(browser):
+    with playing("paxos") as player:
+        page = Page(browser, player)
+        page.click("#pause")
+        page.send("propose", "n1", 7)
+        while not page.texts('.flight[data-type="prepare"]'):
+            stopped = page.wait_for_text("#clock", r"[\d.]+ s")[0]
+            page.click("#step")
+            wait_for(lambda stopped=stopped: page.wait_for_text("#clock", r"[\d.]+ s")[0] != stopped)
+        page.click('.flight[data-type="prepare"]:last-child')
+        receiver = page.wait_for_text("#message-title", r"prepare, from n1 to (n\d)")[1]
+        page.wait_for_text("#content", r'"ballot":\[1, "n1"\]')
+        page.click("#drop")
+        wait_for(lambda: page.texts(".flight.is-lost"))
+        page.click("#pause")
+        page.wait_for_text("#timeline li", "n1: propose 7 → ok: value 7")
+        page.click("#finish")
+        assert player.result()[0] == 0
+    recording = read_run(api.run("paxos-played.toml", simulate=True, results="again").folder).recording
+    assert {row.node for row in recording.events if row.event == "promised"} == {"n1", "n2", "n3"} - {receiver}

@@ -22,14 +22,17 @@ out of order, and a node comes back from a crash with what it synced.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from chaosctl.node.challenge import Challenge, Played
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
-from chaosctl.patterns.elections.bully import BullyOptions, Member
+from chaosctl.node.shapes import Log, Value
+from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.elections.bully import MAJORITY_RULE, BullyOptions, Member
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 
 # Messages: what clients ask, then what copies tell each other.
@@ -270,6 +273,14 @@ class Account(Role["SplitBrainOptions"]):
         self.copied_up_to: dict[str, int] = {}  # How many of this leader's entries each node has on disk.
         self.pending_replies: list[PendingReply] = []
         self.spawn(self.send_missing)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        opening, term = self.options.opening, self.ledger.term
+        return {
+            "balance": Value("entry/", Entry, lambda entries: opening + sum(entry.amount for entry in entries)),
+            "entries": Log("entry/", Entry, lambda entry: f"{entry.amount:+}", lambda _entry: term),
+        }
 
     # Clients.
 
@@ -522,6 +533,14 @@ class SplitBrainOptions(BullyOptions, frozen=True):
     """How long a new leader waits for the account entries of the other nodes."""
 
 
+def is_overdrawn(played: Played) -> bool:
+    """Return whether clients were paid more than the account ever had."""
+    signs = {"deposit": 1, "withdraw": -1}
+    confirmed = [row for row in played.operations if row.type == "ok" and row.f in signs]
+    balance: int = played.options.opening + sum(signs[row.f] * row.value["amount"] for row in confirmed)
+    return balance < 0
+
+
 SPLIT_BRAIN = Pattern(
     name="split-brain",
     summary="One replicated bank account. During a partition, both sides work or only a majority",
@@ -553,4 +572,17 @@ SPLIT_BRAIN = Pattern(
     tolerates=("crash-all", *ASYNCHRONY, "clock-drift", "clock-jump"),
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n1"]},
     quorum=majority,
+    game=(
+        "system.nodes=5",
+        "system.options.rule=none",
+        "system.options.opening=100",
+        "system.options.heartbeat=50ms",
+        "workload.rate=0",
+    ),
+    challenge=Challenge(
+        "Overdraw the account.",
+        "Split n1 and n2 from the others. When two nodes lead, withdraw all the money on each side.",
+        is_overdrawn,
+    ),
+    remedies=MAJORITY_RULE,
 )

@@ -18,11 +18,12 @@ With the option `lease`, a leader can answer reads without the log. Only such re
 linearizable while the speed of each clock is within `drift` of true time.
 """
 
-from typing import ClassVar, Literal, NamedTuple
+from typing import Any, ClassVar, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.node.backoff import Backoff
+from chaosctl.node.challenge import Challenge, Played
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
     ASYNCHRONY,
@@ -40,7 +41,17 @@ from chaosctl.node.pattern import (
     majority,
 )
 from chaosctl.node.role import Role
-from chaosctl.patterns.consensus.paxos import NO_BALLOT, Ballot, FlexibleQuorums, Promised, ProposalAccepted, Proposed
+from chaosctl.node.shapes import Countdown, Log, Value
+from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.consensus.paxos import (
+    NO_BALLOT,
+    Ballot,
+    FlexibleQuorums,
+    Promised,
+    ProposalAccepted,
+    Proposed,
+    ballot_text,
+)
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     Applied,
@@ -55,7 +66,7 @@ from chaosctl.patterns.consensus.state_machine import (
     Submit,
 )
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
-from chaosctl.patterns.replication.key_value import Read
+from chaosctl.patterns.replication.key_value import STAY_AVAILABLE, Read
 
 # Messages: the two phases, then the leader's heartbeat and its lease.
 
@@ -206,6 +217,10 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.reset_election_timer()
         self.spawn(self.run_election_timer)
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"election timeout": Countdown(None if self.state == LEADER else self.deadline)}
+
     def reset_election_timer(self) -> None:
         """Choose a new random timeout, which is longer while leaders keep replacing each other.
 
@@ -298,7 +313,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.leader = self.node_id
         self.open_slots = {}
         self.proposed_numbers = {}
-        self.emit(BecameLeader(term=self.term_of(ballot), votes=sorted(self.promises)))
+        self.emit(BecameLeader(term=term_of(self, ballot), votes=sorted(self.promises)))
         reported = self.highest_accepted()
         self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])
         self.lease = self.new_lease()
@@ -409,7 +424,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
     def step_down(self, why: str) -> None:
         """Stop leading. The new leader is not known yet."""
         if self.state == LEADER:
-            self.emit(SteppedDown(term=self.term_of(self.ballot), why=why))
+            self.emit(SteppedDown(term=term_of(self, self.ballot), why=why))
         self.state = FOLLOWER
         self.leader = ""
 
@@ -438,14 +453,15 @@ class LogProposer(Role["MultiPaxosOptions"]):
         """Return how many acceptors choose a command by accepting it under one ballot."""
         return self.options.acceptances_needed(self.placement["acceptor"])
 
-    def term_of(self, ballot: Ballot) -> int:
-        """Return a ballot as one number, for events. Higher ballots have higher numbers.
 
-        The checks of elections compare terms, which are plain numbers. With three nodes, round 4 of the second node is
-        term 4 * 3 + 1 = 13.
-        """
-        round_, proposer = ballot
-        return round_ * len(self.nodes) + self.nodes.index(proposer)
+def term_of(role: Role[Any], ballot: Ballot) -> int:
+    """Return a ballot as one number, for events. Higher ballots have higher numbers.
+
+    The checks of elections compare terms, which are plain numbers. With three nodes, round 4 of the second node is
+    term 4 * 3 + 1 = 13.
+    """
+    round_, proposer = ballot
+    return round_ * len(role.nodes) + role.nodes.index(proposer)
 
 
 # The acceptor (paper, 2.2).
@@ -471,6 +487,15 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
         rows = self.store.scan(ACCEPTED_PREFIX, Proposal)
         self.accepted: ProposalsBySlot = {
             int(key.removeprefix(ACCEPTED_PREFIX)): proposal for key, proposal in rows.items()
+        }
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "promised": Value("promised", Ballot, lambda ballot: f"ballot {ballot_text(ballot)}"),
+            "accepted": Log(
+                ACCEPTED_PREFIX, Proposal, lambda it: it.command.text(), lambda it: term_of(self, it.ballot)
+            ),
         }
 
     async def on_prepare_log(self, prepare: PrepareLog) -> None:
@@ -586,6 +611,10 @@ class LeasedStore(ReadIndexStore):
 
     options: "MultiPaxosOptions"
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {**super().variables(), "chosen": Log("chosen/", Command, Command.text, committed=self.chosen)}
+
     async def on_read(self, read: Read) -> None:
         """Ask the leader for a slot, or put the read into the log."""
         if self.options.lease:
@@ -595,6 +624,11 @@ class LeasedStore(ReadIndexStore):
 
 
 # The pattern: options, checks, and what else a run needs to know.
+
+
+def is_turned_away(played: Played) -> bool:
+    """Return whether a node has answered a client that it cannot serve it."""
+    return any(row.timer or (row.error or [""])[0] == "temporarily-unavailable" for row in played.operations)
 
 
 class MultiPaxosOptions(FlexibleQuorums, frozen=True):
@@ -644,4 +678,11 @@ MULTI_PAXOS = Pattern(
     quorum=majority,
     quorum_role="acceptor",
     serving_role="store",
+    game=("system.nodes=3", "system.options.heartbeat=50ms", "workload.options.keys=2", "workload.timeout=600ms"),
+    challenge=Challenge(
+        "Make a running node of this CP store turn a client away.",
+        "Isolate one node, and wait until its clients ask it. It cannot know whether its keys are still right.",
+        is_turned_away,
+    ),
+    remedies=STAY_AVAILABLE,
 )

@@ -12,11 +12,13 @@ safe whatever happens. It decides as long as a majority of the acceptors answer 
 other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
-from typing import ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
+from chaosctl.node import shapes
 from chaosctl.node.backoff import Backoff
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
 from chaosctl.node.pattern import (
@@ -32,6 +34,7 @@ from chaosctl.node.pattern import (
     majority,
 )
 from chaosctl.node.role import Role
+from chaosctl.node.variables import only_in_play
 
 MAX_BACKOFF_GROWTH = 20
 """A proposer's backoff stops doubling at this multiple of the first."""
@@ -46,6 +49,11 @@ NO_BALLOT: Ballot = (0, "")
 """Lower than every ballot that a proposer uses."""
 
 Value = int | str
+
+
+def ballot_text(ballot: Ballot) -> str:
+    """Return (2, "n3") as "2.n3"."""
+    return f"{ballot[0]}.{ballot[1]}"
 
 
 class Proposal(msgspec.Struct, frozen=True):
@@ -231,6 +239,20 @@ class Proposer(Role["PaxosOptions"]):
         self.waiting: list[Propose] = []
         self.backoff: float = self.options.backoff
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        is_idle = self.phase == IDLE
+        value = self.value if self.phase == ACCEPTING else self.waiting[0].value if self.waiting else None
+        answers = self.promises if self.phase == PREPARING else self.accepted_by
+        return {
+            "proposes": None if is_idle else f"{value} in ballot {ballot_text(self.ballot)}",
+            "got promises of" if self.phase == PREPARING else "got acceptances of": None
+            if is_idle
+            else sorted(answers),
+            "resend": shapes.Countdown(None if is_idle else self.retransmit),
+            "next ballot": shapes.Countdown(self.on_refused),
+        }
+
     async def on_propose(self, propose: Propose) -> None:
         """Take a client's value. The client gets the chosen value as soon as this node knows it."""
         if self.chosen is None and self.options.proposers == "distinguished" and await self.leave_to_another(propose):
@@ -352,6 +374,13 @@ class Acceptor(Role["PaxosOptions"]):
         self.promised: Ballot = self.store.get("promised", Ballot, NO_BALLOT)
         self.accepted: Proposal | None = self.store.get("accepted", Proposal | None, None)
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "promised": shapes.Value("promised", Ballot, lambda ballot: f"ballot {ballot_text(ballot)}"),
+            "accepted": shapes.Value("accepted", Proposal, lambda it: f"{it.value} in ballot {ballot_text(it.ballot)}"),
+        }
+
     async def on_prepare(self, prepare: Prepare) -> None:
         """Phase 1(b): promise to accept nothing below this ballot, and report the last accepted proposal."""
         assert self.accepted is None or self.accepted.ballot <= self.promised, "to accept a ballot is to promise it"
@@ -424,6 +453,10 @@ class Learner(Role["PaxosOptions"]):
         """Start without a value."""
         self.learned: Value | None = None
         self.acceptors_of: dict[Ballot, set[str]] = {}
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"learned": self.learned}
 
     async def on_learn(self, learn: Learn) -> None:
         """Count an acceptor for its ballot. A learned value never changes."""
@@ -541,4 +574,11 @@ PAXOS = Pattern(
     quorum=majority,
     quorum_role="acceptor",
     serving_role="proposer",
+    game=("system.nodes=3", "workload.rate=0"),
+    challenge=Challenge(
+        "Make two proposers duel, until an acceptor refuses one of them.",
+        "Stop time, send a proposal to n1 and another to n3, and let time run.",
+        lambda played: played.reported("refused"),
+    ),
+    remedies={"a distinguished proposer": ("system.options.proposers=distinguished",)},
 )

@@ -18,10 +18,11 @@ raft_election.py cites "the paper" (here sections 5.3 and 5.4) and "the thesis",
 The names are those of the paper's figure 2. The log is never cut.
 """
 
-from typing import Annotated, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
+from chaosctl.node.challenge import Challenge, Played
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
@@ -34,6 +35,8 @@ from chaosctl.node.pattern import (
     Variants,
     majority,
 )
+from chaosctl.node.shapes import Log
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -45,6 +48,7 @@ from chaosctl.patterns.consensus.state_machine import (
     Submit,
 )
 from chaosctl.patterns.elections.raft_election import LEADER, HeartbeatAck, LogEnd, Voter, VoterOptions
+from chaosctl.patterns.replication.key_value import STAY_AVAILABLE
 
 # Messages: AppendEntries as in figure 2.
 
@@ -158,6 +162,12 @@ class Replica(Voter):
         # Nodes that have a store but no voter. They get committed commands from the leader.
         self.learners = [node for node in self.placement["store"] if node not in self.placement["voter"]]
         await super().start()
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        committed = range(self.commit_index + 1)
+        log = Log("log/", Entry, lambda entry: entry.command.text(), lambda entry: entry.term, committed)
+        return {**super().variables(), "log": log}
 
     @property
     def last_log(self) -> LogEnd:
@@ -463,6 +473,12 @@ class RaftLogOptions(VoterOptions, frozen=True):
     """Number of log entries after which the store saves its state. 0 means never."""
 
 
+def is_overwritten(played: Played) -> bool:
+    """Return whether a node has had entries of two terms at one index."""
+    entries = {(each["node"], each["index"], each["term"]) for each in played.reported("appended")}
+    return len({(node, index) for node, index, _term in entries}) < len(entries)
+
+
 RAFT = Pattern(
     name="raft",
     summary="A key-value store on a log that Raft replicates",
@@ -497,4 +513,11 @@ RAFT = Pattern(
     quorum=majority,
     quorum_role="voter",
     serving_role="store",
+    game=("system.nodes=5", "system.options.heartbeat=50ms", "workload.options.keys=2"),
+    challenge=Challenge(
+        "Get an entry into a log, and then have it overwritten.",
+        "Stop time, isolate the leader, and send it a write. Heal the network when another node leads.",
+        is_overwritten,
+    ),
+    remedies=STAY_AVAILABLE,
 )

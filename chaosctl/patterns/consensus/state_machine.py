@@ -28,6 +28,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import Role
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 
 # The state machine: commands, and the state that they lead to.
@@ -49,6 +50,10 @@ class Command(msgspec.Struct, frozen=True, gc=False):  # Commands are many, and 
     key: int | str = ""
     value: Any = None
     expected: Any = None
+
+    def text(self) -> str:
+        """Return a few characters for a picture, such as "k0=7" for a write of 7 to key 0."""
+        return self.f if self.f in ("noop", "read") else f"k{self.key}={self.value}"
 
 
 NOOP = Command(client="", number=0, f="noop")
@@ -274,6 +279,10 @@ class LogStore(Role[LogStoreOptions]):
         self.waiting: dict[RequestId, Message] = {}
         self.read_questions: dict[RequestId, Message] = {}  # What the waiting reads have asked the leader.
         await self.apply_chosen()
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"keys": {f"k{key}": value for key, value in self.machine.data.items()}}
 
     # Clients.
 

@@ -18,7 +18,7 @@ syncs a term to disk before it sends or obeys it. One weakness remains: the high
 to receive. It then wins every election, but hears no majority, and so serves nobody.
 """
 
-from typing import ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
@@ -34,6 +34,8 @@ from chaosctl.node.pattern import (
     majority,
 )
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Countdown
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
@@ -106,6 +108,14 @@ class Member(Role["BullyOptions"]):
         self.suspicion = Suspicion(self)
         self.suspicion.suspect_now()  # No coordinator is known, so `watch` calls an election at once.
         self.spawn(self.watch)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        is_following = self.coordinator not in (None, self.node_id)
+        return {
+            "leader timeout": Countdown(self.suspicion.detector.fresh_until if is_following else None),
+            "election timeout": Countdown(self.start_election if self.is_electing else None),
+        }
 
     async def watch(self) -> None:
         """Once per heartbeat period, send heartbeats if this member is the coordinator, and check for silence.
@@ -334,6 +344,9 @@ class BullyOptions(DetectorOptions, frozen=True):
         return len(members) >= majority(total) or (is_half and self.tie_breaker in members)
 
 
+MAJORITY_RULE = {'rule = "majority"': ("system.options.rule=majority",)}
+"""The remedy for a split brain."""
+
 BULLY = Pattern(
     name="bully",
     summary="Bully election: the running node with the highest number leads",
@@ -360,4 +373,5 @@ BULLY = Pattern(
     quorum=majority,
     quorum_role="member",
     serving_role="member",
+    remedies=MAJORITY_RULE,
 )

@@ -17,7 +17,7 @@ paper" here; the names are those of its figure 2. Diego Ongaro, "Consensus: Brid
 from a crash with what it synced. Membership is fixed.
 """
 
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
@@ -36,6 +36,8 @@ from chaosctl.node.pattern import (
     majority,
 )
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Countdown, Value
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.elections.fencing import Executor, Resource
 from chaosctl.patterns.elections.leadership import (
     BecameLeader,
@@ -175,6 +177,16 @@ class Voter(Role["VoterOptions"]):
         self.leadership = Leadership(self)
         self.reset_election_timer()
         self.spawn(self.run_election_timer)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "state": self.state,
+            "term": Value(
+                "vote", tuple[int, str], lambda vote: f"{vote[0]}, vote for {vote[1]}" if vote[1] else vote[0]
+            ),
+            "election timeout": Countdown(None if self.state == LEADER else self.deadline),
+        }
 
     @property
     def last_log(self) -> LogEnd:
@@ -558,4 +570,5 @@ RAFT_ELECTION = Pattern(
     quorum=majority,
     quorum_role="voter",
     serving_role="voter",
+    game=("system.nodes=5", "system.options.heartbeat=50ms"),
 )

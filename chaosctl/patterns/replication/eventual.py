@@ -27,6 +27,7 @@ from zlib import crc32
 import msgspec
 from msgspec import Meta
 
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import (
@@ -44,6 +45,8 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
@@ -264,6 +267,10 @@ class Replica(Role["EventualOptions"]):
             self.record_version(key)
         if self.options.gossip:
             self.spawn(self.gossip)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"keys": Table("key/", State, lambda state: state.read()), "next gossip": Countdown(self.gossip)}
 
     # Clients' requests (the paper's section 4.5).
 
@@ -518,6 +525,10 @@ class Handoff(Role["EventualOptions"]):
         self.hints: dict[str, MissedUpdate] = self.store.scan("hint/", MissedUpdate)
         self.spawn(self.hand_back)
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"hints": Table("hint/", MissedUpdate, lambda missed: missed.state.read())}
+
     async def on_hint(self, hint: Hint) -> None:
         """Merge the hint with earlier ones for the same replica and key.
 
@@ -618,4 +629,11 @@ EVENTUAL = Pattern(
         "workload.kind": ["key-value", "set", "counter"],
     },
     serving_role="replica",
+    game=("system.nodes=3", "workload.options.keys=2", 'expect.checks=["linearizable"]'),
+    challenge=Challenge(
+        "Make this AP store confirm a write that it will lose.",
+        "Isolate one node, and wait until both sides have written the same key. Heal the network to see which wins.",
+        lambda played: played.metrics.get("lost-writes"),
+    ),
+    remedies={"a CP store": ("system.pattern=multi-paxos",)},
 )

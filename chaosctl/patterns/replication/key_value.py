@@ -8,6 +8,9 @@ from typing import Any
 
 from chaosctl.node.messages import Message, Request
 
+STAY_AVAILABLE = {"an AP store": ("system.pattern=eventual", 'expect.checks=["linearizable"]')}
+"""The `remedies` of a CP store, whose harm is that it turns clients away."""
+
 
 class Read(Message):
     """A client asks for the value of a key."""

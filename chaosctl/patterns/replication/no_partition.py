@@ -105,4 +105,5 @@ NO_PARTITION = Pattern(
     broken={"answers-first": AnswersFirst, "keeps-old-copy": KeepsOldCopy},
     tolerates=("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.suspect": ["150ms", "300ms"]},
+    remedies={"no failover without an operator": ("system.pattern=primary-backup",)},
 )

@@ -42,6 +42,8 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
+from chaosctl.node.shapes import Countdown, Table, Value
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
@@ -165,6 +167,19 @@ class Server(Role["PrimaryBackupOptions"]):
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
             self.spawn(self.replicate_periodically)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        if self.node_id not in self.nodes[:2]:
+            return {}
+        return {
+            "keys": Table("key/", Entry, lambda entry: entry.value),
+            "last write": Value("key/", Entry, lambda rows: f"number {max((row.sequence for row in rows), default=0)}"),
+            "backup lacks": self.last_sequence - self.copied_up_to
+            if self.is_leading and self.options.mode == "asynchronous"
+            else None,
+            "backup timeout": Countdown(self.replicate),
+        }
 
     # Clients.
 
@@ -443,4 +458,5 @@ PRIMARY_BACKUP = Pattern(
     stepped_down_event="stepped_down",
     broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
     tolerates=CRASH_RECOVERY,
+    remedies={"synchronous replication": ("system.options.mode=synchronous",)},
 )

@@ -42,7 +42,9 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
-from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
+from chaosctl.node.shapes import Table
+from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.replication.key_value import STAY_AVAILABLE, Read, ReadOk, Write, WriteOk
 
 
 class Timestamp(NamedTuple):
@@ -154,6 +156,10 @@ class Replica(Role["RegisterOptions"]):
         self.rounds: dict[int, Round] = {}
         self.last_counter: dict[int | str, int] = {}  # The last counter that this node gave a write, by key.
         self.last_round = 0
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"keys": Table("key/", Copy, lambda copy: copy.value)}
 
     # The coordinator.
 
@@ -307,4 +313,5 @@ QUORUM_REGISTER = Pattern(
     options=RegisterOptions,
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,
+    remedies={"quorums of a majority": ("system.options.r=0", "system.options.w=0"), **STAY_AVAILABLE},
 )

@@ -19,6 +19,8 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import MessageT, Role
+from chaosctl.node.shapes import Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 
 
@@ -40,6 +42,10 @@ class Server(Role[SingleOptions]):
         """Restart with what was synced."""
         if self.store.scan("key/", Any):
             self.emit(CameBack())
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {} if self.must_forward() else {"keys": Table("key/")}
 
     async def on_read(self, read: Read) -> None:
         """Return the value once it is on disk."""
@@ -128,4 +134,5 @@ SINGLE = Pattern(
     swarm={"workload.options.cas": [0.0, 0.2]},
     options=SingleOptions,
     broken={"answers-first": AnswersFirst, "forgets-reads": ReadsUnsynced},
+    remedies={"a replicated store": ("system.pattern=raft",)},
 )

@@ -18,6 +18,7 @@ from typing import ClassVar
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import DatabaseOptions, Mode
 from chaosctl.node.role import Database, Role, Transaction
+from chaosctl.node.shapes import Table
 from chaosctl.patterns.transactions.events import BranchCommitted, Effects, Prepared
 
 # Clients' messages.
@@ -80,6 +81,9 @@ SWARM: dict[str, list[int | str]] = {
     "workload.kind": ["bank", "order"],
 }
 """For `Pattern.swarm`: few accounts with little money, so that transactions conflict and some are refused."""
+
+GAME = ("system.nodes=3", "system.options.accounts=2", "workload.options.audits=0")
+"""For `Pattern.game`: two accounts on two nodes, so that each transfer needs both."""
 
 
 class AccountOptions(DatabaseOptions, frozen=True):
@@ -186,6 +190,16 @@ async def open_accounts(role: Role[AccountOptions]) -> None:
             if holder_of(account, holders) == role.node_id:
                 await transaction.put(f"account/{account}", balance)
         await transaction.put("opened", value=True)
+
+
+def balances_of(role: Role[AccountOptions]) -> Table:
+    """Return the balances here, for `Role.variables`."""
+    return Table("account/", int, rows=6, total=sum(role.options.opening_balances().values()))
+
+
+def effects_text(effects: Effects) -> str:
+    """Return `{"a0": -5, "a1": 5}` as "a0 -5, a1 +5"."""
+    return ", ".join(f"{account} {amount:+}" for account, amount in effects.items())
 
 
 def record_effects(role: Role, gid: str, effects: Effects) -> None:

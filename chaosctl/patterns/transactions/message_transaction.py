@@ -25,6 +25,7 @@ from typing import Annotated, Any, ClassVar, NamedTuple
 import msgspec
 
 from chaosctl.node.backoff import Backoff, longest_wait_s
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
@@ -43,6 +44,8 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.scheduler import Signal
+from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
     AccountOptions,
@@ -206,6 +209,15 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         """Open the accounts at the first start."""
         self.holders = self.placement["resource-manager"]
         await accounts.open_accounts(self)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "balances": accounts.balances_of(self),
+            "local outcomes": Table("outcome/", rows=2),
+            "inbox": Table("inbox/", text=lambda _is_received: "", rows=2),
+            "broker timeout": Countdown(self.try_to_commit),
+        }
 
     # The producer.
 
@@ -403,6 +415,20 @@ class Broker(Role["MessageTransactionOptions"]):
                 self.spawn(self.check_until_decided, stored.gid)
             else:
                 self.spawn(self.deliver_until_answered, stored.gid, stored.failures)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        def text(stored: StoredMessage) -> str:
+            return ", ".join(accounts.effects_text(payload.effects) for payload in stored.payloads)
+
+        is_half = [stored.is_half for stored in self.store.scan("message/", StoredMessage).values()]
+        return {
+            "half messages": Table("message/", StoredMessage, lambda stored: text(stored) if stored.is_half else None),
+            "to deliver": Table("message/", StoredMessage, lambda stored: None if stored.is_half else text(stored)),
+            "dead letters": Table("dead/", StoredMessage, text),
+            "check-back": Countdown(self.check_until_decided if any(is_half) else None),
+            "resend": Countdown(None if all(is_half) else self.deliver_until_answered),
+        }
 
     def stored(self, gid: str) -> StoredMessage | None:
         """Return a message, unless it is done or a dead letter."""
@@ -642,4 +668,11 @@ MESSAGE_TRANSACTION = Pattern(
     database_role="resource-manager",
     broker_role="broker",
     serving_role="resource-manager",
+    game=accounts.GAME,
+    challenge=Challenge(
+        "Leave a half message without an outcome, so that the broker must ask for it.",
+        'Drop the next message "end". The money has then left one account, and the broker hides it from the other.',
+        lambda played: played.reported("checked"),
+    ),
+    remedies={"a message table, without a broker": ("system.pattern=outbox",)},
 )

@@ -19,6 +19,7 @@ executed, or none has an effect.
 """
 
 from enum import StrEnum
+from typing import Any
 
 import msgspec
 
@@ -27,6 +28,8 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
+from chaosctl.node.shapes import Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -95,6 +98,10 @@ class Orchestrator(Role["SagaOptions"]):
         """Continue every saga on disk."""
         for key, saga in self.store.scan("log/", Saga).items():
             self.spawn(self.resume, key.removeprefix("log/"), saga)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"sagas": Table("log/", Saga, lambda saga: "compensating" if saga.undo else "executing")}
 
     async def resume(self, gid: str, saga: Saga) -> None:
         """Continue a saga after a crash: forward if no step has failed, else backward.
@@ -225,6 +232,10 @@ class ResourceManager(Role["SagaOptions"]):
     async def start(self) -> None:
         """Open the accounts at the first start."""
         await accounts.open_accounts(self)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"balances": accounts.balances_of(self), "last steps": Table("fence/", rows=2)}
 
     async def on_execute(self, request: Execute) -> None:
         """Execute a step once. If it is refused, this is final, and saved too."""
@@ -375,4 +386,5 @@ SAGA = Pattern(
     swarm={**accounts.SWARM, "system.options.limit": [0, 45]},
     database_role="resource-manager",
     serving_role="orchestrator",
+    game=accounts.GAME,
 )

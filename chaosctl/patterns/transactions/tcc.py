@@ -33,16 +33,19 @@ reserved, and participants keep their fences for ever.
 
 from contextlib import suppress
 from enum import StrEnum
-from typing import Protocol
+from typing import Any, Protocol
 
 import msgspec
 
 from chaosctl.node.backoff import Backoff
+from chaosctl.node.challenge import Challenge, Played
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
+from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -155,6 +158,14 @@ class TransactionManager(Role["TccOptions"]):
                 self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=log.participants, cause=cause))
             self.spawn(self.finish, gid)
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "transactions": Table("log/", LogRecord, lambda log: log.state),
+            "try timeout": Countdown(self.try_all),
+            "resend": Countdown(self.finish),
+        }
+
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts."""
         await self.carry_out(transfer)
@@ -177,9 +188,7 @@ class TransactionManager(Role["TccOptions"]):
         await self.store.sync("begin")  # Before any Try: a crash must not forget who has reserved.
 
         try:
-            for participant in participants:
-                step = Try(gid=gid, effects=effects[participant])
-                await self.rpc(participant, step, self.timer("try_timeout"), Done)
+            await self.try_all(gid, effects)
         except RpcError as refusal:
             cause = cause_of(refusal)
             await self.cancel(gid, participants, cause)
@@ -188,6 +197,11 @@ class TransactionManager(Role["TccOptions"]):
             await self.confirm(gid, participants)
             await self.reply(request, accounts.success_reply(request))
         await self.finish(gid)
+
+    async def try_all(self, gid: str, effects: dict[str, Effects]) -> None:
+        """Send each participant its Try. Raises RpcError at the first that refuses, or does not answer."""
+        for participant in sorted(effects):
+            await self.rpc(participant, Try(gid=gid, effects=effects[participant]), self.timer("try_timeout"), Done)
 
     def write_log(self, gid: str, state: Phase, participants: list[str]) -> None:
         """Write the state of a transaction, without a sync."""
@@ -373,6 +387,14 @@ class ResourceManager(Participant):
         """Open the accounts at the first start."""
         await accounts.open_accounts(self)
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "balances": accounts.balances_of(self),
+            "reserved": Table("reserved/", int, lambda amount: amount or None),
+            "last steps": Table("fence/", rows=2),
+        }
+
     async def on_audit(self, audit: Audit) -> None:
         """Tell a client the balances, and record what is reserved of them."""
         async with self.database.transaction("frozen") as transaction:
@@ -399,6 +421,13 @@ class TccOptions(AccountOptions, frozen=True):
 def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the transaction manager, the others as resource managers; one node alone is both."""
     return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
+
+
+def is_given_back(played: Played) -> bool:
+    """Return whether a node has released money that it had reserved."""
+    reserved = [each for each in played.reported("prepared") if min(each["effects"].values()) < 0]
+    cancelled = {(each["node"], each["gid"]) for each in played.reported("aborted")}
+    return any((each["node"], each["gid"]) in cancelled for each in reserved)
 
 
 TCC = Pattern(
@@ -446,4 +475,11 @@ TCC = Pattern(
     swarm=accounts.SWARM,
     database_role="resource-manager",
     serving_role="transaction-manager",
+    game=accounts.GAME,
+    challenge=Challenge(
+        "Make a node reserve money, and then give it back.",
+        "Crash n3. A transfer from a0 then reserves its amount at n2, and its other Try gets no answer.",
+        is_given_back,
+    ),
+    remedies={"a message table": ("system.pattern=outbox",)},
 )

@@ -32,15 +32,20 @@ their rows locked (J. Gray, L. Lamport, "Consensus on Transaction Commit", 2006,
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
+from typing import Any
 
 import msgspec
 
 from chaosctl.node.backoff import Backoff
+from chaosctl.node.challenge import Challenge
+from chaosctl.node.database import PreparedTransaction
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError, Timer
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
+from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, GuaranteedTransfer, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -263,6 +268,15 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             for participant in self.placement["resource-manager"]:
                 await self.send(participant, Recover())
 
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        voting = {gid: each.missing for gid, each in self.transactions.items() if each.state == State.VOTING}
+        return {
+            "waits for votes": {gid: " ".join(sorted(missing)) for gid, missing in voting.items()},
+            "commit records": Table("commit/", text=lambda _participants: "commit"),
+            "vote timeout": Countdown(self.proceed if voting else None),
+        }
+
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts."""
         await self.begin(transfer)
@@ -430,6 +444,18 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
                 self.spawn(self.resolve, gid)
         for gid in operator_decisions:  # The manager's decision must still be compared with the operator's.
             self.spawn(self.resolve, gid)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        def new_balances(prepared: PreparedTransaction) -> str:
+            rows = [(key.partition("/"), bytes(value).decode()) for key, value in prepared.writes.items()]
+            return ", ".join(f"{name} → {value}" for (table, _, name), value in rows if table == "account")
+
+        return {
+            "balances": accounts.balances_of(self),
+            "in doubt": Table("prepared/", PreparedTransaction, new_balances),
+            "next inquiry": Countdown(self.resolve if self.database.prepared() else None),
+        }
 
     async def on_work(self, work: Work) -> None:
         """Do the work, prepare when the manager asks for it, and vote. A second copy of the request changes nothing.
@@ -645,4 +671,11 @@ TWO_PHASE_COMMIT = Pattern(
     swarm={**accounts.SWARM, "system.options.accounts": [12], "workload.options.guaranteed": [0.0, 0.3]},
     database_role="resource-manager",
     serving_role="transaction-manager",
+    game=accounts.GAME,
+    challenge=Challenge(
+        "Keep an account locked for a whole second.",
+        'Choose the transaction manager, n1, and crash it at the next message "vote". Then wait.',
+        lambda played: played.metrics.get("in-doubt-time", 0) >= 1,
+    ),
+    remedies={"TCC": ("system.pattern=tcc",), "a message table": ("system.pattern=outbox",)},
 )

@@ -26,6 +26,8 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Table
+from chaosctl.node.variables import only_in_play
 
 # Messages.
 
@@ -108,6 +110,10 @@ class TxnStore(Role[TxnStoreOptions]):
         self.copied_up_to = 0  # The number of the last transaction in the copy.
         if self.log_length:
             self.emit(CameBack())
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {"keys": Table("key/")}
 
     async def on_txn(self, request: Txn) -> None:
         """Run the transaction on the first node. On others, read from the copy, or forward it."""

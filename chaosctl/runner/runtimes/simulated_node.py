@@ -42,6 +42,16 @@ class Program(Protocol):
         """Accept one line of input without blocking."""
 
 
+class Observer(Protocol):
+    """Looks into a node, and changes nothing."""
+
+    def saw_timer(self, timer: Timer) -> None:
+        """Note a timer that starts now."""
+
+    def look(self) -> None:
+        """Look at a node that may have changed."""
+
+
 class Machine(msgspec.Struct):
     """The state of a node that survives a crash."""
 
@@ -74,6 +84,7 @@ class SimulatedHost:
         self._deferred_timers: list[Timer] = []  # Timers that expired during the current pause.
         self.queue_timer: Callable[[Callable[[], None]], None] | None = None
         """If the node has a processor: takes the action of an expired timer, and calls it when its turn has come."""
+        self.observer: Observer | None = None
         self.inbox: deque[bytes] = deque()
         self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
         self._machine = machine
@@ -100,6 +111,8 @@ class SimulatedHost:
             self.has_exited = True
             self.disk.crash()
             self.scheduler.close()
+            if self.observer:
+                self.observer.look()
             self._on_exit(status)
 
     def deliver(self, line: bytes) -> bool:
@@ -162,8 +175,12 @@ class SimulatedHost:
         except (Exception, SystemExit) as bug:
             self._machine.stderr.append("".join(traceback.format_exception(bug)) + f"{blame(bug)}\n")
             self.end(FAILED_STATUS)
+        if self.observer:
+            self.observer.look()
 
     def _schedule_timer(self, timer: Timer) -> None:
+        if self.observer:
+            self.observer.saw_timer(timer)
         self.clock.call_at(self.clock.now_ns + to_ns(timer.seconds), partial(self._expire, timer))
 
     def _expire(self, timer: Timer) -> None:
@@ -175,6 +192,8 @@ class SimulatedHost:
             return
         if self.is_paused:
             self._deferred_timers.append(timer)
+            if self.observer:  # It may be the timer of a sync, which the disk has finished.
+                self.observer.look()
         elif self.queue_timer and timer.seconds > 0:
             self.queue_timer(partial(self._fire, timer))
         else:
@@ -211,7 +230,7 @@ class MemoryDisk:
 
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
-        self._durable: dict[str, bytes] = {}
+        self.durable: dict[str, bytes] = {}
         self._undo_log: deque[Writes] = deque(maxlen=MAX_LOST_SYNCS)
         self._in_flight: Writes | None = None
 
@@ -219,7 +238,7 @@ class MemoryDisk:
         """Permanently undo the last `lost` syncs, and return the contents sorted by key."""
         for _ in range(min(lost, len(self._undo_log))):
             self._apply(self._undo_log.pop())
-        return dict(sorted(self._durable.items()))
+        return dict(sorted(self.durable.items()))
 
     def begin_sync(self, writes: Writes) -> None:
         """Begin a sync; a crash before `finish_sync` leaves all of it or none."""
@@ -230,7 +249,7 @@ class MemoryDisk:
         """Make the sync that was begun durable."""
         assert self._in_flight is not None, "only a sync that was begun can finish"
         writes, self._in_flight = self._in_flight, None
-        self._undo_log.append({key: self._durable.get(key) for key in writes})
+        self._undo_log.append({key: self.durable.get(key) for key in writes})
         self._apply(writes)
 
     def crash(self) -> None:
@@ -242,15 +261,15 @@ class MemoryDisk:
 
     def wipe(self) -> None:
         """Erase the contents and the undo log."""
-        self._durable.clear()
+        self.durable.clear()
         self._undo_log.clear()
 
     def _apply(self, writes: Writes) -> None:
         for key, value in writes.items():
             if value is None:
-                self._durable.pop(key, None)
+                self.durable.pop(key, None)
             else:
-                self._durable[key] = value
+                self.durable[key] = value
 
 
 class _TimedDisk:
@@ -260,6 +279,10 @@ class _TimedDisk:
         self._host = host
         self._disk = disk
         self._commit_timer: Scheduled | None = None
+
+    @property
+    def durable(self) -> Mapping[str, bytes]:
+        return self._disk.durable
 
     def load(self, lost: int) -> dict[str, bytes]:
         return self._disk.load(lost)

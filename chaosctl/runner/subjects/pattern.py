@@ -1,6 +1,7 @@
 """A pattern as the subject. It declares its times, checks and roles, so chaosctl has to assume none of them."""
 
 from collections import Counter
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,7 +18,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import AlwaysAnswering, Pattern, server_of
-from chaosctl.node.variables import shows_variables
+from chaosctl.node.variables import records_variables
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.catalogue import load_workload
@@ -36,7 +37,7 @@ from chaosctl.support.units import to_ns
 from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
-    from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+    from chaosctl.runner.runtimes.simulated_node import Observer, SimulatedHost
 
 RECOVERY_MARGIN = 3
 """The default `recovery_timeout` is this multiple of the pattern's recovery time."""
@@ -61,6 +62,8 @@ class PatternSubject(Subject):
     has_points = True
     experiment: PatternExperiment
     pattern: Pattern
+    observe: "Callable[[str, Node, SimulatedHost], Observer] | None" = None
+    """A game sets this, to look into each simulated node that starts."""
 
     def __init__(self, experiment: PatternExperiment) -> None:
         system = experiment.system
@@ -170,6 +173,8 @@ class PatternSubject(Subject):
     def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
         node = Node(host, self.pattern, launch.settings)
         self._passes_of_nodes.append(node.passes)
+        if self.observe:
+            host.observer = self.observe(launch.node, node, host)
         return node
 
     def passed_points(self) -> Counter[str]:
@@ -210,7 +215,9 @@ class PatternSubject(Subject):
         options = pattern.options(**self.timeouts.node_options)
         role_classes = pattern.role_classes(self.experiment.system.broken)
         roles = tuple(role_classes.values())
-        shown = {node for name, role in role_classes.items() if shows_variables(role) for node in self.placement[name]}
+        shown = {
+            node for name, role in role_classes.items() if records_variables(role) for node in self.placement[name]
+        }
         members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
         events = vocabulary.classes_by_name(roles, Event)

@@ -17,6 +17,7 @@ The leader and its standbys all have the role *supervisor*. The three roles are 
 arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Variants
 from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.composite.leader_workers.protocol import Assign, Done, LeaderWorkersOptions
@@ -63,4 +64,20 @@ LEADER_WORKERS = Pattern(
         "system.options.assign_cost": ["0s", "2ms"],
     },
     serving_role="arbiter",
+    game=(
+        "system.nodes=4",
+        "system.options.standby=cold",
+        "system.options.switch=manual",
+        "system.options.heartbeat=50ms",
+    ),
+    challenge=Challenge(
+        "Crash the leader, and get the standby to take over.",
+        'Crash n1. This standby waits for an operator, so give it the command "promote".',
+        lambda played: played.reported("promoted"),
+    ),
+    remedies={
+        "a hot standby": ("system.options.standby=hot",),
+        "automatic failover": ("system.options.switch=automatic",),
+        "hot and automatic": ("system.options.standby=hot", "system.options.switch=automatic"),
+    },
 )

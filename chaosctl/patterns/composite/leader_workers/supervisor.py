@@ -13,11 +13,14 @@ messages to a `LeaderTerm` (leader.py).
 """
 
 from collections.abc import Sized
+from typing import Any
 
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.pattern import majority
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Countdown, Log
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.protocol import (
     Accept,
@@ -71,6 +74,22 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.clock = ForwardClock(self)
         self.suspicion = Suspicion(self)
         self.spawn(self.stand_by)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        is_standby = self.leader_term is None and not self.has_led
+        done = {task for task, entry in self.table.entries.items() if entry.is_done}
+        return {
+            "standby": f"{self.options.standby}, {self.options.switch} failover" if is_standby else None,
+            "tasks": Log(
+                "task/", Entry, lambda it: "done" if it.is_done else it.worker, lambda it: it.fence.epoch, done
+            ),
+            "leader timeout": Countdown(
+                self.suspicion.detector.fresh_until if is_standby and self.may_switch() else None
+            ),
+            "cold start": Countdown(self.load),
+            "next checkpoint": Countdown(LeaderTerm.ship_checkpoints),
+        }
 
     def read_table(self) -> TaskTable:
         """Return the table as it is on disk."""

@@ -9,9 +9,12 @@ assignments of one task, so that a worker can ignore an assignment that is repea
 """
 
 from dataclasses import dataclass
+from typing import Any
 
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.role import Role
+from chaosctl.node.shapes import Table, Value
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.composite.leader_workers.protocol import (
     NO_FENCE,
     Assign,
@@ -42,6 +45,14 @@ class Worker(Role[LeaderWorkersOptions]):
         self.jobs: dict[int, Job] = {}  # By task, in the order in which they will run.
         self.is_working = False
         self.report_all()
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        return {
+            "obeys": Value("obeyed", tuple[int, str], lambda obeyed: f"{obeyed[1]}, epoch {obeyed[0]}"),
+            "runs tasks": list(self.jobs) or None,
+            "keeps results": Table("held/", HeldTask, lambda _held: ""),
+        }
 
     def is_over(self, epoch: int) -> bool:
         """Return whether this worker has seen a higher epoch, and so accepts nothing from this one."""

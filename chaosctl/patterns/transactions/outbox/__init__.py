@@ -17,6 +17,7 @@ the end, whatever happens. Reconciliation finds and repairs what a disk or a per
 Start with resource_manager.py, which has the three transactions and the relay.
 """
 
+from chaosctl.node.challenge import Challenge
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
@@ -63,4 +64,11 @@ OUTBOX = Pattern(
     },
     tolerates=CRASH_RECOVERY,
     swarm={**accounts.SWARM, "system.options.limit": [0, 45]},
+    game=(*accounts.GAME, "system.nodes=2"),
+    challenge=Challenge(
+        "Get a message delivered twice, and see whether it pays twice.",
+        'Drop the next message "delivered". The sender then still has the row in its outbox.',
+        lambda played: played.reported("absorbed"),
+    ),
+    remedies={"two-phase commit": ("system.pattern=two-phase-commit",)},
 )

@@ -14,12 +14,15 @@ message: it moves it to `parked/`, and leaves it to reconciliation (reconciler.p
 """
 
 from contextlib import suppress
+from typing import Any
 
 from msgspec.structs import replace
 
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
+from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import Audit, AuditOk, Order, Transfer, negate
 from chaosctl.patterns.transactions.events import (
@@ -72,6 +75,21 @@ class ResourceManager(Role[OutboxOptions]):
         self.broker.subscribe(self.node_id, Deliver, self.try_to_consume)
         self.reconciler = Reconciler(self)
         self.spawn(self.reconciler.run_forever)
+
+    @only_in_play
+    def variables(self) -> dict[str, Any]:
+        def text(message: OutboxMessage) -> str:
+            return accounts.effects_text(message.steps[0]) + (f", try {message.tries + 1}" if message.tries else "")
+
+        return {
+            "balances": accounts.balances_of(self),
+            "outbox": Table("outbox/", OutboxMessage, text),
+            "parked": Table("parked/", OutboxMessage, text),
+            "inbox": Table(
+                "inbox/", Receipt, lambda receipt: accounts.effects_text(receipt.effects) or "refused", rows=2
+            ),
+            "next poll": Countdown(self.relay),
+        }
 
     # The sender.
 

@@ -1,0 +1,234 @@
+"""What each simulated node holds over time: its `Role.variables`, with the shapes read from its store and its disk.
+
+The nodes report nothing for this, because each further row would make the history differ from that of the saved file.
+An observer looks into them after each step instead, and only from the time on that the page shows.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Mapping
+from operator import attrgetter
+from types import CodeType
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.node.database import EmbeddedDatabase, PreparedTransaction, rows_of
+from chaosctl.node.node import Node
+from chaosctl.node.shapes import Countdown, Log, Stored, Table
+from chaosctl.node.stepper import Timer
+from chaosctl.node.wire import value_decoder
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.subjects.pattern import PatternSubject
+from chaosctl.support.error_messages import blame
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS, to_ns
+
+MAX_CHARS = 40
+MAX_ROWS = 6
+MAX_LOG_ENTRIES = 14
+MAX_ITEMS = 12
+
+
+class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A value, a row of a table, or an entry of a log, whose `key` is its index."""
+
+    key: str | int
+    text: str
+    is_unsynced: bool = False
+    is_committed: bool = False
+    term: int = 0
+    is_locked: bool = False
+
+
+class Item(msgspec.Struct, frozen=True):
+    """One variable. A table or a log has only its newest `cells`, and `count` in all."""
+
+    name: str
+    shape: Literal["value", "table", "log"]
+    cells: list[Cell]
+    count: int = 0
+    total: tuple[int, int] | None = None
+    """The sum of its rows, and what the sums of all nodes should add up to."""
+
+
+class Timeout(NamedTuple):
+    """A timeout that runs."""
+
+    name: str
+    start_ns: int
+    end_ns: int
+
+
+class Holding(NamedTuple):
+    """What a node holds from a time on. All texts are printable."""
+
+    time_ns: int
+    items: list[Item]
+    timeouts: list[Timeout]
+
+
+class Holdings:
+    """Those of all nodes of one simulation, from `begin` on. Another thread may call `at` meanwhile."""
+
+    def __init__(self) -> None:
+        self.is_watching = False
+        self._by_node: dict[str, list[Holding]] = {}
+        self._observers: dict[str, NodeObserver] = {}
+
+    def observe(self, name: str, node: Node, host: SimulatedHost) -> "NodeObserver":
+        """Return the observer of a node that starts."""
+        self._observers[name] = NodeObserver(self, self._by_node.setdefault(name, []), node, host)
+        return self._observers[name]
+
+    def begin(self) -> None:
+        self.is_watching = True
+        for observer in self._observers.values():
+            observer.look()
+
+    def look_once(self) -> None:
+        self.begin()
+        self.is_watching = False
+
+    def at(self, time_ns: int) -> dict[str, Holding]:
+        return {
+            node: holdings[position - 1]
+            for node, holdings in list(self._by_node.items())
+            if (position := bisect_right(holdings, time_ns, key=attrgetter("time_ns")))
+        }
+
+
+def observed(plan: Plan, holdings: Holdings) -> Plan:
+    """Let the simulation of a plan fill these holdings."""
+    assert isinstance(plan.subject, PatternSubject), "only a pattern is simulated"
+    plan.subject.observe = holdings.observe
+    return plan
+
+
+class NodeObserver:
+    """Adds to the holdings of one node, until it starts again. A node that is down holds what its disk has."""
+
+    def __init__(self, owner: Holdings, holdings: list[Holding], node: Node, host: SimulatedHost) -> None:
+        self._owner = owner
+        self._holdings = holdings
+        self._node = node
+        self._host = host
+        self._starts_ns: dict[Timer, int] = {}
+        self._deadlines: dict[str, Timeout] = {}
+
+    def saw_timer(self, timer: Timer) -> None:
+        if len(self._starts_ns) > 2 * len(self._host.scheduler.timers) + MAX_ITEMS:  # Most have ended.
+            self._starts_ns = {each: self._starts_ns[each] for each in self._host.scheduler.timers}
+        self._starts_ns[timer] = self._host.now_ns()
+
+    def look(self) -> None:
+        if not (self._owner.is_watching and self._node.has_started):
+            return
+        try:
+            items, timeouts = self._read()
+        except Exception as bug:  # A mistake in a picture must not change the game.
+            items, timeouts = [plain_item("cannot be shown", blame(bug), max_chars=200)], []
+        if not self._holdings or self._holdings[-1][1:] != (items, timeouts):
+            self._holdings.append(Holding(self._host.now_ns(), items, timeouts))
+
+    def _read(self) -> tuple[list[Item], list[Timeout]]:
+        items: list[Item] = []
+        countdowns: dict[str, Countdown] = {}
+        is_down = self._host.has_exited
+        for role_name, role in self._node.roles.items():
+            variables = role.variables()
+            if any(isinstance(value, Stored) for value in variables.values()):
+                disk = rows_of(role_name, self._host.disk.durable)
+                memory = disk if is_down else rows_of(role_name, self._node.incarnation.store.memory)
+                assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
+                locked = _locked_on(disk) if is_down else set(role.database.locks.locked())
+            for name, value in variables.items():
+                if isinstance(value, Stored):
+                    items.append(_stored_item(printable(name, MAX_CHARS), value, memory, disk, locked))
+                elif isinstance(value, Countdown):
+                    countdowns[printable(name, MAX_CHARS)] = value
+                elif not (value is None or is_down):
+                    items.append(plain_item(name, value))
+        return items[:MAX_ITEMS], [] if is_down else list(self._timeouts(countdowns))[:MAX_ITEMS]
+
+    def _timeouts(self, countdowns: Mapping[str, Countdown]) -> Iterator[Timeout]:
+        """Yield those that run. A node that names none shows its longest wait, by the name of the method that waits."""
+        now_ns = self._host.now_ns()
+        timers = self._host.scheduler.timers
+        waits = [(own, self._starts_ns[timer], timer.seconds) for timer in timers if (own := _methods_of(timer))]
+        for name, countdown in countdowns.items():
+            if isinstance(countdown.until, int | float):
+                end_ns = now_ns + to_ns(countdown.until - self._node.incarnation.clock.now())
+                if name not in self._deadlines or abs(self._deadlines[name].end_ns - end_ns) > NS_PER_MS:
+                    self._deadlines[name] = Timeout(name, now_ns, end_ns)
+                yield self._deadlines[name]
+            elif countdown.until:
+                found = [(start_ns, s) for methods, start_ns, s in waits if countdown.until.__code__ in methods]
+                yield from (Timeout(name, start_ns, start_ns + to_ns(seconds)) for start_ns, seconds in found[-1:])
+
+        if waits and not countdowns:
+            methods, start_ns, seconds = max(waits, key=lambda wait: wait[2])
+            yield Timeout(methods[-1].co_name.replace("_", " "), start_ns, start_ns + to_ns(seconds))
+
+
+def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:
+    """Return a variable without a shape: a dict as a table, and all else as a value."""
+    name = printable(name, MAX_CHARS)
+    if not isinstance(value, dict):
+        return Item(name, "value", [Cell("", _text(value, max_chars))])
+    cells = [Cell(printable(str(key), MAX_CHARS), _text(row)) for key, row in list(value.items())[-MAX_ROWS:]]
+    return Item(name, "table", cells, len(value))
+
+
+def _stored_item(
+    name: str, shape: Stored, memory: Mapping[str, bytes], disk: Mapping[str, bytes], locked: set[str]
+) -> Item:
+    decode, prefix = value_decoder(shape.kind), shape.key
+    keys = [key for key in memory if key == prefix or (prefix.endswith("/") and key.startswith(prefix))]
+    unsynced = {key for key in keys if disk.get(key) != memory[key]}
+
+    if isinstance(shape, Log):
+        indexes = sorted((int(key.removeprefix(prefix)), key) for key in keys)
+        entries = [(index, key, decode(memory[key])) for index, key in indexes[-MAX_LOG_ENTRIES:]]
+        cells = [
+            Cell(index, _text(shape.text(entry)), key in unsynced, index in shape.committed, shape.term(entry))
+            for index, key, entry in entries
+        ]
+        return Item(name, "log", cells, len(keys))
+    if isinstance(shape, Table):
+        rows = [(key, shown) for key in keys if (shown := shape.text(decode(memory[key]))) is not None]
+        total = None if shape.total is None else (sum(decode(memory[key]) for key in keys), shape.total)
+        cells = [
+            Cell(printable(key.removeprefix(prefix), MAX_CHARS), _text(shown), key in unsynced, is_locked=key in locked)
+            for key, shown in rows[-min(shape.rows, MAX_ROWS) :]
+        ]
+        return Item(name, "table", cells, len(rows), total)
+
+    values = [decode(memory[key]) for key in keys]
+    shown = shape.text(values) if prefix.endswith("/") else shape.text(values[0]) if values else None
+    return Item(name, "value", [] if shown is None else [Cell("", _text(shown), bool(unsynced))])
+
+
+def _locked_on(disk: Mapping[str, bytes]) -> set[str]:
+    """Return the rows of the prepared transactions, whose locks survive a crash."""
+    decode: Callable[[bytes], PreparedTransaction] = value_decoder(PreparedTransaction)
+    return {row for key, value in disk.items() if key.startswith("prepared/") for row in decode(value).locked}
+
+
+def _methods_of(timer: Timer) -> list[CodeType]:
+    """Return the functions of the pattern in which the task of a timer waits, from the outermost."""
+    methods = []
+    coroutine: Any = timer.task.coroutine
+    while frame := getattr(coroutine, "cr_frame", None):
+        if frame.f_globals.get("__package__") != "chaosctl.node":
+            methods.append(frame.f_code)
+        coroutine = coroutine.cr_await
+    return methods
+
+
+def _text(value: object, max_chars: int = MAX_CHARS) -> str:
+    """Return a value in few characters. Of a long list, that is its end."""
+    if isinstance(value, list | tuple | set | frozenset):
+        texts = [_text(each) for each in list(value)[-MAX_ROWS:]]
+        return printable(" ".join(["…"] * (len(value) > MAX_ROWS) + texts) or "none", max_chars)
+    return printable(str(value), max_chars)
