@@ -265,7 +265,7 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
 
 def test_turning_the_load_off_keeps_the_data_so_far():
     with simulating("tcc") as engine:
-        go_to(engine, 1500)
+        go_to(engine, 1000)
         engine.move(Command("load-off"))
         before = [row.value for row in engine.rows.operations if row.type == "invoke" and row.time <= engine.now_ns]
         go_to(engine, 4000)
@@ -305,7 +305,8 @@ class Notes(Role):
         await self.reply(write, WriteOk())
 
 
-NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",), game=("system.nodes=1", "workload.rate=0"))
+GAME = ("system.nodes=1", "workload.rate=0")
+NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",), game=GAME)
 """
 
 
