@@ -9,8 +9,13 @@ SEEDS := 2000
 AT_ONCE := 4
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
+# A long target takes SHARD=3/12, and leaves out what has passed on the same code. PASSED= runs that again.
+SHARD :=
+PASSED = $(CURDIR)/.pytest_cache/passed/$(shell { git rev-parse HEAD; git diff HEAD; } | git hash-object --stdin | cut -c-12)
+LONG = CHAOSCTL_SHARD=$(SHARD) CHAOSCTL_PASSED=$(PASSED)
 # The planted applications and the examples start `python3`, which must have the drivers.
-CONFORMANCE := PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --durations 40
+CONFORMANCE = PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(LONG) $(BIN)/pytest --dist loadgroup
+SLICES := 100
 REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
@@ -52,12 +57,19 @@ conformance-real-time: $(VENV)/.developer
 conformance-simulated: $(VENV)/.developer
 	nice -n 19 env $(CONFORMANCE) -n auto --timeout 3600 -m '(conformance or scaled) and not processes'
 
+.PHONY: slice
+slice: SHARD = $(shell echo $$((0x$$(git rev-parse --short=7 HEAD | cut -c-7) % $(SLICES) + 1)))/$(SLICES)
+slice: PASSED =
+slice: $(VENV)/.developer  ## At most a minute of the long tests that are deterministic. The commit chooses them.
+	@echo "To repeat these tests: make conformance-simulated SHARD=$(SHARD) CHAOSCTL_ROTATION=0"
+	@CHAOSCTL_SECONDS=55 CHAOSCTL_ROTATION=0 $(CONFORMANCE) -n 2 -m '(conformance or scaled) and not processes'
+
 .PHONY: environments
 environments: $(VENV)/.developer  ## Follow the README where users are. Needs root on Debian. ONLY=lowest selects, WITH_TESTS=1 adds `make test`.
 	$(BIN)/python -m tests.environments $(if $(WITH_TESTS),--with-tests) $(ONLY)
 
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
-	$(BIN)/python -m tests.services.backends.databases
+	$(LONG) $(BIN)/python -m tests.services.backends.databases
 
 findings: $(VENV)/.developer  ## Reproduce bugs of the installed servers, of applications and of client libraries. ONLY=redis selects some.
 	$(BIN)/python scripts/write_findings.py $(ONLY); servers=$$?; \
@@ -107,7 +119,7 @@ versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate
 		$(BIN)/pytest -n 2 tests/runner/runtimes/test_simulation_reproducible.py
 
 violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).
-	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
+	$(LONG) $(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
 
 .PHONY: counterexamples
 counterexamples: $(VENV)/.developer  ## Run every broken variant and mutant through the exhaustive search of `verify`, and list those that it finds: 20 CPU minutes.

@@ -1,4 +1,4 @@
-"""The Markdown table at the end of README.md. Each script has a heading in it, followed by its rows."""
+"""The Markdown table at the end of README.md, with a heading and rows for each script, and its summary at the top."""
 
 import math
 import os
@@ -33,6 +33,21 @@ SCRIPTS = (
     "transactions",
 )
 
+SUMMARY = {
+    "Crash a store at each step in its files: until the verdict": ("crash_points", "One node with snapshots"),
+    "The same for etcd with three nodes": ("crash_points", "etcd with three nodes"),
+    "Explore a shop with a database and a broker": ("application", "correct shop: whole search"),
+    "Explore a real application, Gitea": ("application", "Gitea: verdict"),
+    "HTTP load, as a share of what k6 sends": ("http_load", "requests of 16 clients"),
+    "Reported latency, minus that of k6": ("http_load", "median latency"),
+    "Check a long history for linearizability": ("long_histories", "linearizable: register with unique values"),
+    "Known bugs of Raft and its kin that `explore` finds, of 10": ("swarm", "slips found"),
+    "Takeover of the simulated Raft, beside that of real etcd": ("etcd", "the leader crashes: takeover"),
+    "Until `play` shows a move": ("play", "Until the data shows a move"),
+}
+"""What users ask for, each with its script and the beginning of its row."""
+
+SUMMARY_TABLE = re.compile(r"(\| Question \|.*\n\|---.*\n)(?:\|.*\n)*")
 HEADER = "| Measurement | Value | Goal | Result | Details |\n|---|---:|---|---|---|\n"
 HEADING = re.compile(r"\| \*\*\[(?P<script>\w+)\]")
 
@@ -42,7 +57,13 @@ def replace_rows(page: str, script: str, lines: Sequence[str]) -> str:
     introduction, _, table = page.partition(HEADER)
     sections = _lines_by_script(table) | {script: list(lines)}
     body = "".join(f"{line}\n" for name in SCRIPTS for line in sections.get(name, ()))
-    return introduction + HEADER + body
+    summary = "".join(
+        f"| {question} |{line[1:].partition('|')[2]}\n"
+        for question, (name, what) in SUMMARY.items()
+        for line in sections.get(name, ())
+        if line.startswith(f"| {what}")
+    )
+    return SUMMARY_TABLE.sub(lambda table: table[1] + summary, introduction) + HEADER + body
 
 
 def format_heading(script: str, question: str) -> str:

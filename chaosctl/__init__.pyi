@@ -26,6 +26,7 @@ from chaosctl.faults.node_faults import NodeFault as NodeFault
 from chaosctl.faults.nodes import Nodes as Nodes
 from chaosctl.faults.occurrence import Occurrence as Occurrence
 from chaosctl.node.backoff import Backoff as Backoff
+from chaosctl.node.challenge import Challenge as Challenge
 from chaosctl.node.event import Event as Event
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
@@ -40,6 +41,10 @@ from chaosctl.node.pattern import Retry as Retry
 from chaosctl.node.pattern import Timeout as Timeout
 from chaosctl.node.pattern import majority as majority
 from chaosctl.node.role import Role as Role
+from chaosctl.node.shapes import Countdown as Countdown
+from chaosctl.node.shapes import Log as Log
+from chaosctl.node.shapes import Table as Table
+from chaosctl.node.shapes import Value as Value
 from chaosctl.runner.workloads.workload import Invocation as Invocation
 from chaosctl.runner.workloads.workload import Outcome as Outcome
 from chaosctl.runner.workloads.workload import Workload as Workload

@@ -28,7 +28,8 @@ from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.reports.wording.formatting import format_metric, with_bounds
 
 ROOT = Path(__file__).parents[1]
-PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")))
+MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
+PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")), MORE_TABLES)
 COLUMNS = "100"
 SPREAD = "/spread"
 

@@ -33,6 +33,8 @@ from chaosctl.support import garbage_collector
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.user_code import UserCode
 
+pytest_plugins = ["tests.budget", "tests.shards"]
+
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.
 signal.signal(signal.SIGINT, signal.default_int_handler)

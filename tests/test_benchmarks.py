@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from benchmarks.__main__ import PAGE, app
 from benchmarks.rows import Row
-from benchmarks.table import SCRIPTS
+from benchmarks.table import SCRIPTS, SUMMARY
 
 
 @pytest.fixture(autouse=True)
@@ -86,3 +86,15 @@ def test_script_replaces_only_its_own_rows(bench, page):
 def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
     assert bench("staleness", (Row("reads", 1 / count) for count in (1, 0))) != 0
     assert page.read_text("utf-8") == "Introduction\n"
+
+
+def test_the_page_begins_with_ten_rows_of_its_table():
+    summary, _, rest = PAGE.read_text("utf-8").partition("\n## ")
+    rows = [
+        line.removeprefix(f"| {question} |")
+        for question in SUMMARY
+        for line in summary.splitlines()
+        if question in line
+    ]
+    assert len(rows) == 10
+    assert all(row in rest for row in rows)

@@ -7,20 +7,39 @@ on:
 permissions:
   contents: read
 jobs:
-  conformance:
+  long:
     runs-on: ubuntu-latest
     timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        target:
+          - conformance SHARD=1/4
+          - conformance SHARD=2/4
+          - conformance SHARD=3/4
+          - conformance SHARD=4/4
+          - soak
+          - violations
+          - counterexamples
+          - mutation
+          - databases
+          - findings
     container:
       image: debian:12
       options: --init --privileged  # Some faults need network namespaces and small disks.
-    env:
+    env:  # A test fails, and is not skipped, if one of these is missing.
       CHAOSCTL_BROWSER: required
+      CHAOSCTL_SERVERS: required
+      CHAOSCTL_ENGINE: required
     steps:
-      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
+      - run: apt-get update && apt-get install --yes curl git make nodejs npm procps python3-venv
       - uses: actions/checkout@v4
-      - run: make browser servers
-      - run: apt-get install --yes nats-server rabbitmq-server zookeeper  # Tests that need a newer NATS are skipped.
-      - run: make conformance
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make browser servers engine
+      - run: apt-get install --yes galera-4 rabbitmq-server rsync zookeeper
+      - uses: mamba-org/setup-micromamba@v2  # Debian's NATS is too old, and `findings` needs old versions of others.
+      - run: micromamba create --yes --prefix /opt/nats --channel conda-forge nats-server && echo /opt/nats/bin >> "$GITHUB_PATH"
+      - run: make ${{ matrix.target }}
   environments:
     runs-on: ubuntu-latest
     timeout-minutes: 120
@@ -33,6 +52,19 @@ jobs:
       - run: make servers
       - run: make environments WITH_TESTS=1
   versions:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: |
+            3.14
+            3.13
+            3.12
+            3.11
+      - run: make versions
+  pythons:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     strategy:

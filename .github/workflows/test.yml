@@ -16,11 +16,13 @@ jobs:
     env:
       CHAOSCTL_BROWSER: required
       CHAOSCTL_SERVERS: required
+      CHAOSCTL_ENGINE: required
     steps:
       - run: apt-get update && apt-get install --yes curl git make nats-server nodejs procps python3-venv rabbitmq-server
       - uses: actions/checkout@v4
-      - run: make browser servers
+      - run: make browser servers engine
       - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
+      - run: git config --global --add safe.directory "$PWD" && make slice
   macos:
     runs-on: macos-latest
     timeout-minutes: 45

@@ -13,6 +13,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, METRICS_FILE, VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run, require_whole_logs
 from chaosctl.analysis.metrics import measure_all
@@ -38,7 +40,7 @@ def judge_again(folder: Path, overrides: Sequence[str], *, write: bool) -> Store
     if write:
         write_json(folder / METRICS_FILE, metrics.as_json())
         write_json(folder / VERDICT_FILE, verdict)
-    return replace(run, verdict=verdict, metrics=metrics)
+    return msgspec.structs.replace(run, verdict=verdict, metrics=metrics)
 
 
 def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experiment:

@@ -26,13 +26,15 @@ NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
     "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",
+    **dict.fromkeys(
+        [f"make findings ONLY={name}" for name in ("etcd-defragment", "zodb", "celery", "better-auth")],
+        "installs from registries; the nightly workflow runs all findings",
+    ),
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install '.[cluster]'": INSTALLS,
     "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
     "pip install mfusepy": INSTALLS,
     "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
-    'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
-    "--seeds 1": "test_old_and_new.py runs it",
 }
 """Commands that no test runs from the page, each with the reason."""
 

@@ -40,7 +40,7 @@ INDEXES = [DOCS / "README.md", DOCS / "guide" / "README.md", ROOT / "examples" /
 READMES = [ROOT / "README.md", ROOT / "README.zh.md"]
 ALL_PAGES = [*READMES, *PAGES]
 WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "tickets.toml", "locked.toml", "compose.yaml")
-OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
+OUTPUTS = [output for page in (*ALL_PAGES, write_tables.MORE_TABLES) for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
@@ -74,6 +74,18 @@ def _anchors(page):
     """Return the anchors that GitHub gives to the headings of a page."""
     headings = re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
     return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+def how_to_pages():
+    section = (DOCS / "README.md").read_text("utf-8").partition("## How-to guides")[2].partition("\n## ")[0]
+    return re.findall(r"\]\(([\w-]+\.md)\)", section)
+
+
+@pytest.mark.parametrize("page", how_to_pages())
+def test_a_how_to_page_reaches_its_first_verdict_soon_and_ends_soon(page):
+    text = (DOCS / page).read_text("utf-8")
+    assert len(re.match(r"(?s).*?(✓ PASS|✗ FAIL|\nFAIL )", text)[0].split()) <= 400
+    assert len(text.split()) <= 2000
 
 
 def test_the_readme_begins_with_two_commands():

@@ -16,10 +16,10 @@ import pytest
 from chaosctl.experiment.library import experiment_names, find_experiment
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
 from scripts.draw_report import PICTURES
-from scripts.write_tables import CONSOLE, TABLE, arguments
+from scripts.write_tables import CONSOLE, MORE_TABLES, TABLE, arguments
 
 CHAPTERS = sorted((Path(__file__).parents[2] / "docs" / "guide").glob("[a-z]*.md"))
-GUIDE = "".join(chapter.read_text("utf-8") for chapter in CHAPTERS)
+GUIDE = "".join(chapter.read_text("utf-8") for chapter in (*CHAPTERS, MORE_TABLES))
 QUANTITY = re.compile(r"(?<![\w./])(\d+(?:\.\d+)?) ?(ms|s|%|/s|)(?!\w)")
 NOT_PROSE = re.compile(
     r"^```.*?^```|<!-- table.*?<!-- end -->|^    [^\n]*|`[^`]+`|\]\([^)]+\)|^\d\. ", re.DOTALL | re.MULTILINE

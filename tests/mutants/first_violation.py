@@ -15,6 +15,7 @@ from typing import Any
 
 from chaosctl.search.pool.local import JobFailure, Pool
 from tests.mutants.hunt import HuntJob, HuntResult, PlantedBug, SearchLimit, SearchResult, hunt, planted_bugs
+from tests.shards import is_due, record_pass
 
 Results = dict[PlantedBug, HuntResult]
 
@@ -23,7 +24,7 @@ def main() -> None:
     """Hunt every bug and print the results. With --check, exit with status 1 if an aimed search misses its bug."""
     arguments = _parse_arguments()
     limit = SearchLimit(arguments.seeds, arguments.seconds)
-    bugs = [bug for bug in planted_bugs() if arguments.only in str(bug)]
+    bugs = [bug for bug in planted_bugs() if arguments.only in str(bug) and is_due(f"{bug.kind} {bug}")]
 
     results = _hunt_all(bugs, limit, arguments.workers)
 
@@ -44,6 +45,8 @@ def _hunt_all(bugs: list[PlantedBug], limit: SearchLimit, workers: int) -> Resul
     for job, result in Pool(hunt, workers=workers).run(HuntJob(bug, limit) for bug in bugs):
         assert not isinstance(result, JobFailure), f"{job.bug}: {result.reason}"
         results[job.bug] = result
+        if result.aimed and result.aimed.violated:
+            record_pass(f"{job.bug.kind} {job.bug}")
         print(f"\r{len(results)} of {len(bugs)}", end="", file=sys.stderr, flush=True)
     print(file=sys.stderr)
     return {bug: results[bug] for bug in bugs}

@@ -9,6 +9,7 @@ A run lasts 10 s, of which the last 2 s are the grace period. The outcome of an 
 effect) or "info" (it may have had one). Metrics have values for the phases "before", "faults", "after" and "all".
 """
 
+from bisect import insort
 from typing import Self
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
@@ -79,8 +80,8 @@ class RunBuilder:
         if error:
             completion.error = [error, ""]
 
-        self.recording.operations += [invocation, completion]
-        self.recording.operations.sort(key=lambda row: row.time)
+        for row in (invocation, completion):
+            insort(self.recording.operations, row, key=lambda row: row.time)
         self.recording.cache.clear()  # An earlier measurement has cached what it derived from the rows.
         return self
 

@@ -91,6 +91,7 @@ def test_single_messages_replace_a_fault_of_any_kind_whose_effect_they_repeat(ke
     plan = plan_of(f"""
         duration = "1s"
         system.pattern = "eventual"
+        workload.rate = 100
         faults = [{{ {keys}, name = "given", from = "n2", to = "n1" }}]
     """)
     faults = with_single_messages(plan.experiment, record(plan)).faults

@@ -25,6 +25,7 @@ from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.pattern import DatabaseOptions, Options
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
+from tests.shards import is_due, record_pass
 
 ROOT = Path(__file__).parents[3]
 FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")
@@ -182,7 +183,7 @@ def run_all(names: list[str]) -> dict[Case, Outcome]:
         Case(name, backend)
         for name in names
         for backend in BACKENDS
-        if backend == "embedded" or name not in EMBEDDED_ONLY
+        if (backend == "embedded" or name not in EMBEDDED_ONLY) and is_due(f"{name} on {backend}")
     ]
     with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
         return dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
@@ -195,6 +196,8 @@ def table_row(name: str, outcomes: dict[Case, Outcome]) -> str:
 
 def _run_and_log(case: Case) -> Outcome:
     outcome = run_case(case)
+    if not outcome.why_unexpected:
+        record_pass(f"{case.name} on {case.backend}")
     print(f"{case.name} on {case.backend}: {outcome}", file=sys.stderr, flush=True)
     return outcome
 
@@ -205,7 +208,7 @@ def main() -> int:
     names = [name for name in experiment_names() if name_filter in name]
     outcomes = run_all(names)
 
-    rows = [table_row(name, outcomes) for name in names]
+    rows = [table_row(name, outcomes) for name in dict.fromkeys(case.name for case in outcomes)]
     unexpected = [
         f"{case.name} on {case.backend}: {outcome}" for case, outcome in outcomes.items() if outcome.why_unexpected
     ]
