@@ -20,7 +20,8 @@ from chaosctl.node.wire import value_decoder
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.subjects.pattern import PatternSubject
-from chaosctl.support.error_messages import blame
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, to_ns
 
@@ -113,6 +114,7 @@ class NodeObserver:
         self._holdings = holdings
         self._node = node
         self._host = host
+        self._has_failed = False
         self._starts_ns: dict[Timer, int] = {}
         self._deadlines: dict[str, Timeout] = {}
 
@@ -122,12 +124,14 @@ class NodeObserver:
         self._starts_ns[timer] = self._host.now_ns()
 
     def look(self) -> None:
-        if not (self._owner.is_watching and self._node.has_started):
+        if self._has_failed or not (self._owner.is_watching and self._node.has_started):
             return
         try:
-            items, timeouts = self._read()
-        except Exception as bug:  # A mistake in a picture must not change the game.
-            items, timeouts = [plain_item("cannot be shown", blame(bug), max_chars=200)], []
+            with converting_errors():
+                items, timeouts = self._read()
+        except ChaosctlError as bug:  # A mistake in a picture must not change the game.
+            items, timeouts = [plain_item("cannot be shown", str(bug), max_chars=200)], []
+            self._has_failed = True
         if not self._holdings or self._holdings[-1][1:] != (items, timeouts):
             self._holdings.append(Holding(self._host.now_ns(), items, timeouts))
 

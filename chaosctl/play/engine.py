@@ -46,7 +46,9 @@ class Comparison(msgspec.Struct):
     remedy: str
     rows: list[tuple[str, str, str]]
     note: str
-    """How the remedy is written in a file, and what could not be repeated."""
+    """How the remedy is written in a file."""
+    warning: str = ""
+    """What makes the two results hard to compare."""
 
 
 class Engine:

@@ -310,15 +310,23 @@ class Game:
                 raise Refused("First choose the one node that gets the operation, with a click on it.")
             if nodes and nodes[0] not in takers:
                 raise Refused(f"{nodes[0]} takes no {command.name}. Send it to {' or '.join(takers)}.")
+            try:
+                self.plan.workload.scripted(command.name, command.value)
+            except ValueError as error:
+                raise Refused(as_sentence(str(error))) from error
             steps.append(_step(time_ns, (nodes or takers)[0], command.name, command.value))
         return tuple(steps)
 
     def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
         """Return a value for each operation, as a script writes it. A write gets one that no client has sent yet."""
         workload = self.plan.workload
-        sent = {repr(row.value) for row in history if row.time <= now_ns and row.f not in workload.idempotent}
+
+        def written(value: Any) -> str:
+            return repr(value[-1:] if isinstance(value, list) else value)  # The player may choose another key.
+
+        sent = {written(row.value) for row in history if row.time <= now_ns and row.f not in workload.idempotent}
         examples: dict[str, Any] = {}
-        for example in sorted(self._examples, key=lambda each: repr(each.value) in sent):
+        for example in sorted(self._examples, key=lambda each: written(each.value) in sent):
             examples.setdefault(example.f, workload.script_value(example.f, example.value))
         return {example.f: examples[example.f] for example in self._examples}
 

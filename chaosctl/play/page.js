@@ -15,7 +15,7 @@ const SIGNS = ["●", "■", "▲", "◆", "▼", "★", "✚", "◗"];
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
 const chosen = new Set(), places = new Map(), kinds = new Map(), drawn = new Map();
-let setup, frame, picture, frameAtMs = 0, shownNs = 0;
+let setup, frame, picture, frameAtMs = 0, shownNs = 0, typedKey = "";
 
 function add(parent, tag, attributes = {}, text = "") {
   const element = parent.appendChild(document.createElementNS(parent.namespaceURI, tag));
@@ -56,7 +56,7 @@ function drawValue(span) {
   const parts = example === null ? [] : typeof example === "object" ? Object.entries(example) : [["", example]];
   const labels = Array.isArray(example) && parts.length === 2 ? ["key", "value"] : parts.map(([name]) => name);
   parts.forEach(([, value], number) => {
-    const text = typeof value === "string" ? value : JSON.stringify(value);
+    const text = labels[number] === "key" && typedKey ? typedKey : typeof value === "string" ? value : JSON.stringify(value);
     add(add(span, "label", {}, labels[number]), "input", { value: text, size: Math.max(2, text.length), "aria-label": labels[number] || "value" });
   });
 }
@@ -74,8 +74,8 @@ function typedValue() {
   return example && typeof example === "object" ? Object.fromEntries(Object.keys(example).map((key, at) => [key, values[at]])) : values[0];
 }
 
-function showMessage({ id, from, to, type, content, isLost }) {
-  if (setup.speeds.length) post("time", { action: "stop", value: shownNs / 1e9 });
+function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
+  if (setup.speeds.length) post("time", { action: "stop", value: Math.min(shownNs, (arrivedNs ?? Infinity) - 1e5) / 1e9 });
   $("message").hidden = false;
   $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": it is lost" : ""}`;
   $("content").textContent = content.replaceAll(',"', ', "');
@@ -105,6 +105,7 @@ function listen() {
   for (const action of ["pause", "step", "undo", "reset"]) $(action).onclick = () => post("time", { action });
   $("send").onclick = async () => {
     if (!(await move("send", undefined, $("operations").value, typedValue()))) return;
+    typedKey = $("value").querySelector('[aria-label="key"]')?.value ?? typedKey;
     $("value").dataset.name = ""; // Each write should have a new value.
     drawn.delete("value");
   };
@@ -194,11 +195,11 @@ function drawFlights() {
   if (!picture) return;
   const isRunning = !(frame.is_paused || frame.waits_for || frame.is_over);
   shownNs = frame.now_ns + (isRunning ? Math.min(2 * POLL_MS, performance.now() - frameAtMs) * 1e6 * frame.pace : 0);
-  const leastNs = MIN_FLIGHT_MS * 1e6 * frame.pace;
+  const leastNs = frame.is_paused ? 0 : MIN_FLIGHT_MS * 1e6 * frame.pace;
   const flights = picture.flights
     .map(([id, from, to, type, sentNs, arrivedNs, isPeriodic, content]) => {
       const lengthNs = Math.max(leastNs, arrivedNs === null ? 2e7 : arrivedNs - sentNs);
-      return { id, from, to, type, isPeriodic, content, isLost: arrivedNs === null, share: (shownNs - sentNs) / lengthNs };
+      return { id, from, to, type, isPeriodic, content, arrivedNs, isLost: arrivedNs === null, share: (shownNs - sentNs) / lengthNs };
     })
     .filter(({ share, isLost }) => share >= 0 && share < (isLost ? 0.5 : 1));
   redraw("flights", flights, (group) => {
@@ -264,19 +265,20 @@ function drawTimeline(list) {
 
 function hint() {
   if (setup.challenge) return "";
-  if (setup.has_leader) return "Try this: crash the leader. Or choose it and one more node, and split them from the others.";
+  if (setup.has_leader) return "Try this: crash the leader, or isolate it.";
   return "Try this: isolate a node for a while, and watch whether its clients are served.";
 }
 
 function drawComparison(table) {
   if (!frame.comparison) return;
-  const { remedy, rows, note } = frame.comparison;
+  const { remedy, rows, note, warning } = frame.comparison;
   for (const [label, ...results] of [["", "as played", `with ${remedy}`], ...rows]) {
     const row = add(table, "tr", { class: label && results[0] !== results[1] ? "differs" : "" });
     add(row, "th", {}, label);
     for (const result of results) add(row, label ? "td" : "th", { class: label === "verdict" ? result : "" }, result);
   }
   $("cure-note").textContent = note;
+  $("cure-warning").textContent = warning;
 }
 
 function drawClient() {
@@ -331,7 +333,7 @@ function draw() {
   redraw("faults", frame.faults, (list) => {
     for (const [name, words] of frame.faults) add(list, "button", { title: "End this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
   });
-  $("summary").textContent = [setup.summary, setup.system, frame.conditions].filter(Boolean).join(" · ");
+  $("summary").title = $("summary").textContent = [setup.summary, setup.system, frame.conditions].filter(Boolean).join(" · ");
   $("challenge").classList.toggle("is-met", frame.is_met);
   if (setup.challenge) $("goal").textContent = `${frame.is_met ? "✓ Challenge met" : "Challenge"}: ${setup.challenge[0]}`;
   // The offer stays while the verdict is worked out again, because a button must not vanish under the pointer.

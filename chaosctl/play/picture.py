@@ -146,7 +146,10 @@ class Painter:
         if rows.events is not self._events or now_ns < self._now_ns:
             self._start_over(rows.events)
         for row in rows.events[self._event_count : end]:
-            self._follow(row, is_followed=bool(sent_ns) and row.time >= min(sent_ns))
+            if not rows.faults or row.time < rows.faults[0].time:
+                self._usual_events.add(row.event)
+            is_unusual = row.event not in self._usual_events
+            self._follow(row, is_followed=is_unusual or (bool(sent_ns) and row.time >= min(sent_ns)))
         self._event_count = end
 
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
@@ -175,8 +178,9 @@ class Painter:
             )
             for node in info.nodes
         ]
-        facts = [*self._key_steps, *facts_about_nodes(recording), *self._outages(rows, now_ns)]
-        facts += self._own_operations(rows, now_ns, sent_ns)
+        facts = [*self._key_steps, *facts_about_nodes(recording)]
+        # The player's few operations cannot show an outage.
+        facts += self._own_operations(rows, now_ns, sent_ns) if sent_ns else self._outages(rows, now_ns)
         facts = sorted(facts, key=attrgetter("time_ns"))[-MAX_LINES:]
         return Picture(
             nodes=nodes,
@@ -200,7 +204,7 @@ class Painter:
         return self._outage_facts
 
     def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
-        operations = _between(rows.operations, min(sent_ns), now_ns) if sent_ns else []
+        operations = _between(rows.operations, min(sent_ns), now_ns)
         for call in calls_of(Recording(self._info, operations)):
             if call.invoked.time in sent_ns:
                 yield Fact(
@@ -215,6 +219,7 @@ class Painter:
         self._events, self._event_count = events, 0
         self._now_ns = 0
         self._outages_ns = -1
+        self._usual_events: set[str] = set()
         self._for_facts: list[EventRow] = []
         self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []
@@ -225,7 +230,7 @@ class Painter:
         self._shown_transaction: dict[str, str] = {}
 
     def _follow(self, row: EventRow, *, is_followed: bool) -> None:
-        """Take the next event. Once the player is the only client, the timeline has room for each step."""
+        """Take the next event. The timeline follows the player's operations, and what only faults bring about."""
         if row.node not in self._info.nodes:
             return
         for change in self._cells.changes_by(row):
@@ -236,7 +241,7 @@ class Painter:
                 self._shown_transaction[row.node] = change.transaction
 
         work = work_id(self._info, row.fields)
-        is_telling = row.event in self._info.milestones or (row.event in self._info.key_events and not work)
+        is_telling = row.event in self._info.key_events and not work  # The steps of each transaction are too many.
         if row.role == RUNNER or (row.event in self._of_facts and not work):
             self._for_facts.append(row)
         elif row.event in self._captions and (is_followed or is_telling):

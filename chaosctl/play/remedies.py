@@ -29,14 +29,22 @@ def remedies_of(game: Game) -> dict[str, tuple[str, ...]]:
 
 
 def with_remedy(game: Game, remedy: str) -> Game:
-    """Return the game with a remedy. If that is another pattern, it keeps the options that both have."""
+    """Return the game with a remedy. If that is another pattern, it keeps the options that both have.
+
+    A pattern with fewer roles runs on the nodes of those alone, so that each node keeps its data.
+    """
     cured, changes = game.copy(), remedies_of(game)[remedy]
     system = cured.data["system"]
     system.pop("broken", None)
     apply_overrides(cured.data, changes)
     if system["pattern"] != game.data["system"]["pattern"]:
         system.pop("roles", None)
-        known = load_pattern(system["pattern"]).options.__struct_fields__
+        pattern, placement = load_pattern(system["pattern"]), game.plan.subject.placement
+        if pattern.roles.keys() < placement.keys():
+            system["nodes"] = [
+                node for node in game.info.nodes if any(node in placement[role] for role in pattern.roles)
+            ]
+        known = pattern.options.__struct_fields__
         system["options"] = {name: value for name, value in system.get("options", {}).items() if name in known}
     return cured
 
@@ -44,7 +52,8 @@ def with_remedy(game: Game, remedy: str) -> Game:
 def moves_for(cured: Game, tables: Tables, rows: Sequence[FaultRow], end_ns: int) -> tuple[Tables, list[str]]:
     """Return the moves of a game as far as the cured system has them, and the names of those that it has not.
 
-    If it lacks the step for which a crash waited, that crash comes at the same time as it did in the game.
+    If it lacks the step for which a crash waited, that crash comes at the same time as it did in the game. An
+    operation for a node that it lacks goes to its first one.
     """
     faults, left_out = [], []
     for table in tables.faults:
@@ -56,7 +65,9 @@ def moves_for(cured: Game, tables: Tables, rows: Sequence[FaultRow], end_ns: int
                 break
         else:
             left_out.append(table["name"])
-    return Tables(faults, tables.script), left_out
+    nodes = plan_of_costs(cured).subject.nodes
+    script = [step if step["node"] in nodes else step | {"node": nodes[0]} for step in tables.script or ()]
+    return Tables(faults, None if tables.script is None else script), left_out
 
 
 def plan_of_costs(game: Game) -> Plan:

@@ -12,13 +12,13 @@ from chaosctl.play.engine import Forecast
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words
 from chaosctl.reports.summary.summary import Summary, summary_of
-from chaosctl.reports.wording.formatting import format_measured
+from chaosctl.reports.wording.formatting import format_measured, span_text
 from chaosctl.runner.result import RunResult
 from chaosctl.support.text import as_sentence, printable
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 HARMS = {
-    "availability": "availability",
+    "availability": "availability, whole game",
     "takeover-time": "time without a leader",
     "in-doubt-time": "longest time in doubt",
 }
@@ -79,13 +79,20 @@ def column_of(result: Result, without_faults: Result, sent_ns: Set[int]) -> dict
     own = [call for call in workload_calls(result.run.recording) if call.invoked.time in sent_ns]
     column = {
         "verdict": summary.label,
+        "why unknown": " ".join(summary.reasons[:1]) if summary.verdict == "unknown" else "",
         "consistency": summary.consistency.value,
         "downtime": "" if result.run.recording.info.is_scripted else summary.downtime.value,
         "your operations": "\n".join(
-            f"{call.node}: {exchange_words(call, workload)}" for call in own[-MAX_OWN_OPERATIONS:]
+            f"{call.node}: {exchange_words(call, workload)}, in {span_text(call.elapsed_ns / NS_PER_S)}"
+            for call in own[-MAX_OWN_OPERATIONS:]
         ),
         "data now": "\n".join(filter(None, (_data_text(*each) for each in sorted(result.holdings.items())))),
     }
+    totals = [item.total for holding in result.holdings.values() for item in holding.items if item.total]
+    if totals and (missing := totals[0][1] - sum(total for total, _due in totals)) and summary.verdict == "pass":
+        column["data now"] += (
+            f"\n({abs(missing)} {'missing' if missing > 0 else 'extra'} until all transfers have ended)"
+        )
     for labels, metrics in ((HARMS, result.run.metrics), (COSTS, without_faults.run.metrics)):
         for name, label in labels.items():
             column[label] = format_measured(metrics.find(name), metrics[name].unit) if name in metrics else ""

@@ -27,6 +27,7 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run import conclude, conduct, run_in_simulation
+from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -155,11 +156,10 @@ class Simulated(Engine):
         rows = self._newest.recorder.rows()
         end_ns, tables = self._ending_at(moves, now_ns, rows)
         cured = with_remedy(self.game, remedy)
-        cured_tables, left_out = moves_for(cured, tables, rows.faults, end_ns)
         changes = " and ".join(remedies_of(self.game)[remedy])
         note = f"{COSTS_NOTE} To keep the remedy, {f'set {changes}' if changes else 'remove system.broken'}."
-        note += f" It cannot repeat these moves: {', '.join(left_out)}." * bool(left_out)
         try:
+            cured_tables, left_out = moves_for(cured, tables, rows.faults, end_ns)
             plans = [(self.game.plan_until(end_ns, tables), plan_of_costs(self.game))]
             plans += [(cured.plan_until(end_ns, cured_tables), plan_of_costs(cured))]
         except BadInput as error:
@@ -174,8 +174,9 @@ class Simulated(Engine):
                 return
             columns.append(column_of(result, without_faults, {move.time_ns for move in moves if move.script}))
         left, right = columns
+        warning = f"Left out on the right, where that node, message or command does not exist: {', '.join(left_out)}."
         both = [(label, left[label], right[label]) for label in left if left[label] or right[label]]
-        self.comparison = Comparison(remedy, both, printable(note))
+        self.comparison = Comparison(remedy, both, printable(note), printable(warning) if left_out else "")
 
     def _judge(self, plan: Plan, moves: list[Move], now_ns: int) -> Result | None:
         """Simulate a whole run, and look at its data at `now_ns`. Return None if a move comes meanwhile."""
@@ -193,7 +194,8 @@ class Simulated(Engine):
     @contextmanager
     def _saving_at_errors(self, end_ns: int, tables: Tables) -> Iterator[None]:
         try:
-            yield
+            with converting_errors():
+                yield
         except ChaosctlError as error:
             self.game.save(end_ns, tables)
             raise RunError(f"{error}\nthe game that has led to this is in {self.game.file}") from error

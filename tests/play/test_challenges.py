@@ -71,9 +71,11 @@ def write_on_both_sides(page):
     page.speed(0.2)
     for node, value in (("n1", 71), ("n1", 72), ("n2", 73)):
         page.send("write", node, 0, value)
-        page.wait_for_text(data(node), f"0:{value}")
+        page.wait_for_text(data(node), f"0:{value}, stamp")
+    assert "met" not in page.texts("#goal")[0]
+    page.move("heal")
     wait_until_met(page)
-    assert page.cure("a CP store")["verdict"] == ("FAIL", "PASS")
+    assert [verdict == "FAIL" for verdict in page.cure("a CP store")["verdict"]] == [True, False]
 
 
 @solves("two-phase-commit")

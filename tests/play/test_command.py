@@ -1,6 +1,8 @@
 """`chaosctl play` as a process: who may play, and how a game ends."""
 
 import os
+import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -22,7 +24,7 @@ from chaosctl.play import server
 from chaosctl.play.game import Game
 from chaosctl.play.simulated import Simulated
 from chaosctl.support.errors import BadInput
-from tests.play.player import playing, wait_for
+from tests.play.player import EXAMPLES, playing, wait_for
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 
 pytestmark = pytest.mark.processes
@@ -131,3 +133,23 @@ def test_a_taken_port_is_an_input_error():
         result = CliRunner().invoke(app, ["play", "raft", "--port", str(taken.getsockname()[1])])
     assert isinstance(result.exception, BadInput)
     assert "--port: cannot listen" in str(result.exception)
+
+
+@pytest.mark.thorough
+def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
+    shutil.copytree(EXAMPLES / "standby", "standby")
+    threshold = 'expect.thresholds=[{ metric = "takeover-time", max = "1ms" }]'
+    with playing("standby/asynchronous.toml", "--set", threshold) as player:
+        [leader] = wait_for(lambda: [node["name"] for node in player.picture()["nodes"] if node["is_leader"]])
+        player.wait_until_served()
+        assert not player.post("move", action="crash", nodes=[leader])
+        player.post("finish")
+        code, report = player.result()
+    assert code in (1, 4)  # A busy machine leaves it undecided.
+    assert re.search(r"takeover-time .*threshold: at most 0.001 s", report), report
+
+
+def test_without_a_name_each_challenge_is_listed():
+    listed = CliRunner().invoke(app, ["play"]).stdout
+    assert re.search(r"chaosctl play split-brain +Overdraw the account", listed)
+    assert listed.count("chaosctl play ") == 10

@@ -142,7 +142,8 @@ WITHOUT_EFFECT = {
     "needs a running node among n1": [("crash", ["n1"]), ("operate", ["n1"], "stand")],
     "load is off already": [("load-off",), ("load-off",)],
     "the one node that gets": [("send", ["n1", "n2"], "read", 0)],
-    "a write takes": [("send", ["n1"], "write", 7)],
+    "write takes": [("send", ["n1"], "write", 7)],
+    "takes \\[key, value": [("send", ["n1"], "write", [[1], 7])],
     "not under way": [("drop", [], "", 1)],
     "no node n9": [("crash", ["n9"])],
 }
@@ -340,6 +341,20 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
 def test_no_run_or_sweep_pays_for_the_data_of_a_game(monkeypatch):
     monkeypatch.setattr("chaosctl.node.node.VariableRecorder", None)
     assert api.run("tcc", simulate=True, overrides={"workload.rate": 5, "expect.thresholds": []}).verdict != "fail"
+
+
+def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
+    with simulating("tcc", "workload.rate=0") as engine:
+        engine.move(Command("isolate", ["n3"]))
+        engine.move(Command("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
+        go_to(engine, 1000)
+        results = try_remedy(engine, "a message table")
+    assert ["→ ok" in text for text in results["your operations"]] == [False, True]
+    assert results["data now"][1].splitlines() == [
+        "n2 balances: a0 70",
+        "n3 balances: a1 100",
+        "(30 missing until all transfers have ended)",
+    ]
 
 
 def test_a_broken_variant_is_cured_by_the_correct_protocol():

@@ -580,5 +580,4 @@ PAXOS = Pattern(
         "Stop time, send a proposal to n1 and another to n3, and let time run.",
         lambda played: played.reported("refused"),
     ),
-    remedies={"a distinguished proposer": ("system.options.proposers=distinguished",)},
 )

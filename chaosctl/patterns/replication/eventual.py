@@ -27,7 +27,7 @@ from zlib import crc32
 import msgspec
 from msgspec import Meta
 
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import Challenge, Played
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import (
@@ -270,7 +270,10 @@ class Replica(Role["EventualOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"keys": Table("key/", State, lambda state: state.read()), "next gossip": Countdown(self.gossip)}
+        def text(state: State) -> object:
+            return f"{state.value}, stamp {state.stamp.time:g}" if isinstance(state, Latest) else state.read()
+
+        return {"keys": Table("key/", State, text), "next gossip": Countdown(self.gossip)}
 
     # Clients' requests (the paper's section 4.5).
 
@@ -606,6 +609,18 @@ class EventualOptions(Options, frozen=True):
     """Time until a request without enough answers fails."""
 
 
+def is_replaced_unseen(played: Played) -> bool:
+    """Return whether a replica has given up a value that no write was meant to replace."""
+    replaced = [(str(each["key"]), value) for each in played.reported("replaced") for value in each["values"]]
+    latest: dict[tuple[str, str], Any] = {}
+    for each in played.reported("stored"):
+        old = latest.get((each["node"], each["key"]))
+        if replaced and old not in (None, each["value"]) and (each["key"], old) not in replaced:
+            return True
+        latest[each["node"], each["key"]] = each["value"]
+    return False
+
+
 EVENTUAL = Pattern(
     name="eventual",
     summary="Every node answers, and replicas converge later, as in Dynamo",
@@ -631,9 +646,9 @@ EVENTUAL = Pattern(
     serving_role="replica",
     game=("system.nodes=3", "workload.options.keys=2", 'expect.checks=["linearizable"]'),
     challenge=Challenge(
-        "Make this AP store confirm a write that it will lose.",
-        "Isolate one node, and wait until both sides have written the same key. Heal the network to see which wins.",
-        lambda played: played.metrics.get("lost-writes"),
+        "Make this AP store replace a confirmed write with one that never knew of it.",
+        "Isolate n1. Send it a write, send another write of the same key to n2, and heal the network.",
+        is_replaced_unseen,
     ),
     remedies={"a CP store": ("system.pattern=multi-paxos",)},
 )

@@ -142,7 +142,7 @@ class Bank(AuditedWorkload):
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transfer of `{ from, to, amount }`, maybe with a `guarantor`, or an audit of the step's node."""
         is_transfer = isinstance(value, dict) and set(value) - {"guarantor"} == TRANSFER_FIELDS
-        if f == "transfer" and not is_transfer:
+        if f == "transfer" and not (is_transfer and _has_names_and_number(value, "amount")):
             raise ValueError('a transfer takes { from = "a0", to = "a1", amount = 10 }')
         if f == "audit" and value is not None:
             raise ValueError("an audit takes no value")
@@ -221,7 +221,9 @@ class OrderWorkload(AuditedWorkload):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an order of `{ customer, item, price }`, or an audit of the step's node, which takes no value."""
-        if f == "buy" and not (isinstance(value, dict) and set(value) == ORDER_FIELDS):
+        if f == "buy" and not (
+            isinstance(value, dict) and set(value) == ORDER_FIELDS and _has_names_and_number(value, "price")
+        ):
             raise ValueError('buy takes { customer = "c0", item = "i0", price = 10 }')
         if f == "audit" and value is not None:
             raise ValueError("an audit takes no value")
@@ -231,6 +233,10 @@ class OrderWorkload(AuditedWorkload):
         if invocation.f == "audit":
             return {"type": "audit"}
         return {"type": "order", **invocation.value}
+
+
+def _has_names_and_number(value: dict[str, Any], number: str) -> bool:
+    return all(type(part) is (int if field == number else str) for field, part in value.items())
 
 
 def _rival_amounts(balance: int) -> tuple[int, int]:

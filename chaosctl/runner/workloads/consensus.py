@@ -59,9 +59,7 @@ class Consensus(Workload):
         return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        needs_value = f == "propose"
-        has_value = value is not None
-        if has_value != needs_value:
+        if not (isinstance(value, int | str) if f == "propose" else value is None):
             raise ValueError("a propose takes a value, a learn takes none")
         return Invocation(f, value)
 

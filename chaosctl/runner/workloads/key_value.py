@@ -161,7 +161,7 @@ class KeyValue(Workload):
         match f, value:
             case "read", int() | str():
                 return Invocation(f, [value, None])
-            case ("write", [_, _]) | ("cas", [_, [_, _]]):
+            case ("write", [int() | str(), _]) | ("cas", [int() | str(), [_, _]]):
                 return Invocation(f, value)
         expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
         raise ValueError(f"a {f} takes {expected_value[f]}")

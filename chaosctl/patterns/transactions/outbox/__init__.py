@@ -70,5 +70,4 @@ OUTBOX = Pattern(
         'Drop the next message "delivered". The sender then still has the row in its outbox.',
         lambda played: played.reported("absorbed"),
     ),
-    remedies={"two-phase commit": ("system.pattern=two-phase-commit",)},
 )
