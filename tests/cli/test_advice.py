@@ -39,6 +39,7 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/sweep_text.py": "sweep explore",
     "reports/searches/verify_text.py": "verify",
     "play/": "play",
+    "search/explore.py": "explore",
     "search/verify/": "verify",
     "runner/planning.py": "run",  # It records the options of a run.
     "applications/plan/": "explore",

@@ -51,7 +51,7 @@ QUANTILES = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.999
 def render_with(**changes):
     """Return the report of ALL_PASSED with some fields replaced."""
     for key in changes.keys() & {"groups", "unknown", "broken"}:
-        changes[key] = [{"fault": "", "run": "", "file": ""} | group for group in changes[key]]
+        changes[key] = [{"fault": "", "run": "", "file": "", "details": []} | group for group in changes[key]]
     return sweep_text.render(ALL_PASSED | changes, ASCII)
 
 
