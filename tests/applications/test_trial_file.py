@@ -94,6 +94,7 @@ def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
     assert decode(encode(PlannedTrial(name="a", fault=trial)), PlannedTrial).fault == trial
 
 
+@pytest.mark.thorough
 def test_an_editor_accepts_each_kind_and_no_key_of_another():
     validator = jsonschema.Draft202012Validator(schema(catalogue()))
     assert validator.is_valid(tomli.loads(file_with(*KEYS.items())))

@@ -9,6 +9,8 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 import chaosctl
 from chaosctl.cli.app import COMMANDS, LazyCommandGroup
 
@@ -102,6 +104,7 @@ def test_the_search_finds_known_advice():
     assert ("--slowdown", "run") in find_advised_options("analysis/verdict/machine.py")
 
 
+@pytest.mark.thorough
 def test_every_advised_option_exists():
     options = {command: options_of(command) for command in COMMANDS}
     for path in PACKAGE.rglob("*.py"):

@@ -47,6 +47,7 @@ def red_suites(junit_file):
     return [(suite.get("failures"), suite.get("errors")) != ("0", "0") for suite in ET.parse(junit_file).getroot()]  # noqa: S314 - ours.
 
 
+@pytest.mark.thorough
 def test_junit_covers_exactly_the_last_command(run_chaosctl):
     def report_colours():
         run_chaosctl("report --junit junit.xml")

@@ -40,6 +40,7 @@ def test_report_and_sweep_agree_with_the_recorded_metrics():
     assert comparable(rows_of("sweep it.toml --first-seed 1 --seeds 1 --workers 1")) == comparable(rows)
 
 
+@pytest.mark.thorough
 def test_a_run_without_metrics_has_empty_values_and_results_cannot_plant_a_formula():
     write({"good.toml": PASSING_EXPERIMENT, "bad.toml": FAILING_EXPERIMENT})
     chaosctl("run --simulate -q .")

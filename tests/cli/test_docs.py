@@ -317,6 +317,7 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     assert len(result.stdout.splitlines()) <= 20
 
 
+@pytest.mark.thorough
 def test_findings_in_applications_have_valid_files_and_a_row():
     names = write_application_findings.findings()
     for name in names:

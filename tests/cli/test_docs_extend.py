@@ -138,6 +138,7 @@ def test_type_checkers_see_the_public_names():
     assert names == {name for name in chaosctl.__all__ if hasattr(chaosctl, name)} == set(chaosctl.__all__)
 
 
+@pytest.mark.thorough
 def test_own_fault_metric_and_workload_work_together(repository):
     result = simulate(repository / "own.toml")
     assert result.as_expected, result.why
@@ -227,6 +228,7 @@ class Adds(Workload):
 FINAL_READS_METHOD = textwrap.indent(re.findall(r"def final\(.*\n.*", REFERENCE)[0], "    ")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["g-set", "adds.py"])
 def test_a_pattern_gets_time_to_replicate_in_the_background(repository, workload):
     (repository / "adds.py").write_text(ADDS_WORKLOAD + FINAL_READS_METHOD)
@@ -278,6 +280,7 @@ def plant_error(file, before):
     return f"{file.name}, line {len(head.splitlines())}: ZeroDivisionError"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("runtime", ["--simulate", pytest.param("--slowdown 1", marks=ON_PROCESSES)])
 def test_an_error_in_a_role_fails_the_run_with_its_line(repository, runtime):
     write_with_sibling(repository, FIXED_IDS)
@@ -301,6 +304,7 @@ def test_an_error_outside_of_nodes_shows_its_line(repository, file, statement):
 # Which copy of the user's code runs.
 
 
+@pytest.mark.thorough
 def test_a_run_folder_cannot_bring_code(repository):
     folder = simulate(repository / "own.toml", {"workload.rate": 10}, results="results").folder
     run_chaosctl(f"check {folder}")

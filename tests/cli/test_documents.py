@@ -37,6 +37,7 @@ def schema_errors(definition, document):
     return [f"{list(error.path)}: {error.message}" for error in validator.iter_errors(document)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("definition", "command"),
     [
@@ -58,6 +59,7 @@ def test_output_matches_the_schema(definition, command, run_json):
     assert schema_errors(definition, run_json(*command.split())) == []
 
 
+@pytest.mark.thorough
 def test_replay_and_shrink_match_the_schema(run_json):
     run_json("run", "--simulate", "paxos/one-accepts", "--json")
     run = "paxos-one-accepts"
@@ -72,6 +74,7 @@ def test_check_of_a_history_matches_the_schema(run_json):
     assert schema_errors("check", run_json("check", "h.edn", "--json")) == []
 
 
+@pytest.mark.thorough
 def test_baseline_comparison_matches_the_schema(run_json):
     CliRunner().invoke(app, ["run", "--simulate", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")

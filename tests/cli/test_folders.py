@@ -21,6 +21,7 @@ def write(files):
         Path(name).write_text(text)
 
 
+@pytest.mark.thorough
 def test_an_untidy_folder_runs_each_experiment_once_and_names_the_rest():
     write({"good.toml": PASSING_EXPERIMENT, "deep/results/bad.toml": FAILING_EXPERIMENT})
     write({"pyproject.toml": "[build-system]\n[project]", ".tox/a.toml": "", "env/pyvenv.cfg": "", "env/a.toml": ""})

@@ -33,6 +33,7 @@ def list_entries(kind):
     return json.loads(run_list(kind, "--json").stdout)[kind]
 
 
+@pytest.mark.thorough
 def test_whole_catalogue_is_listed():
     names = catalogue()
     document = json.loads(run_list("--json").stdout)
@@ -78,6 +79,7 @@ def test_piped_lines_are_not_truncated(kind):
     assert not any(line.endswith("...") for line in lines)
 
 
+@pytest.mark.thorough
 def test_lines_fit_the_terminal():
     controller, terminal = os.openpty()
     command = [sys.executable, "-m", "chaosctl", "list", "faults"]
@@ -110,6 +112,7 @@ def test_pattern_lists_its_triggers():
     assert "voter.vote" in row["when"]["point"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("term", "experiment"),
     [
@@ -174,6 +177,7 @@ def test_every_search_term_names_existing_experiments():
     assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("phrase", "kind", "name"),
     [

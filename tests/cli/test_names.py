@@ -27,6 +27,7 @@ def tables_of(name, **options):
     return tomli.loads(find_experiment(name, **options).read_text(encoding="utf-8"))
 
 
+@pytest.mark.thorough
 def test_name_of_a_pattern_means_an_experiment_of_that_pattern():
     for name in PATTERNS:
         assert tables_of(name)["system"]["pattern"] == name
@@ -34,6 +35,7 @@ def test_name_of_a_pattern_means_an_experiment_of_that_pattern():
     assert "verify" in tables_of("paxos", prefers_bounds=True)
 
 
+@pytest.mark.thorough
 def test_runs_of_a_built_in_experiment_are_saved_under_its_name():
     for name in experiment_names():
         assert tables_of(name)["name"] == name.replace("/", "-")

@@ -84,6 +84,7 @@ def test_a_misspelt_example_gets_a_suggestion(run_new):
     assert 'Did you mean "service"' in str(run_new("servise").exception)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("source", "code"), [("self.node_id", 1), ("self.nodes[-1]", 0)], ids=["bug", "fix"])
 def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, run_new, tmp_path):
     run_new("pattern")
@@ -102,6 +103,7 @@ def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
     assert "Did you mean raft/crash?" in str(run_new("raft/crsh").exception)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("more", [[], ["--set", "expect.thresholds=[]"]])
 def test_a_demonstration_that_is_fixed_says_so(more):
     demonstration = ["run", "--simulate", "split-brain/two-three-both-serve", *more]

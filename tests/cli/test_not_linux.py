@@ -34,6 +34,7 @@ def test_simulation_check_report_and_sweep_work(chaosctl):
         assert (result.returncode, result.stderr) == (0, ""), command
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("experiment", ["raft-election/leader-crash", str(SERVICE)], ids=["pattern", "service"])
 def test_real_processes_are_refused_in_one_sentence(chaosctl, experiment):
     result = chaosctl("run", experiment)

@@ -29,6 +29,7 @@ def test_a_long_run_reports_its_steps(tmp_path, monkeypatch):
         assert step in stderr
 
 
+@pytest.mark.thorough
 def test_progress_never_exceeds_its_total(monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
     stderr = CliRunner().invoke(app, ["run", "paxos/no-fault", "--simulate", "--set", "settle=9s"]).stderr
@@ -36,11 +37,13 @@ def test_progress_never_exceeds_its_total(monkeypatch):
     assert all(float(now) <= float(total) for now, total in re.findall(r"(\S+) of (?:at most )?(\S+) s\n", stderr))
 
 
+@pytest.mark.thorough
 def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", math.inf)
     assert stderr_of_run(tmp_path) == ""
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, monkeypatch):
     monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)

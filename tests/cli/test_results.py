@@ -26,6 +26,7 @@ NOT_PROSE = re.compile(
 )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("chapter", CHAPTERS, ids=lambda chapter: chapter.stem)
 def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter):
     for section in chapter.read_text("utf-8").split("\n## "):
@@ -37,6 +38,7 @@ def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter
         assert quantities(NOT_PROSE.sub("", section)) <= quantities("\n".join(sources)), title
 
 
+@pytest.mark.thorough
 def test_each_picture_is_drawn_from_the_command_above_it():
     shown = re.findall(r"^    (chaosctl .+)\n(?:    .+\n)?\n!\[.+/(.+)\.png\)", GUIDE, re.MULTILINE)
     named = {picture: [word for word in arguments(command) if "/" in word] for command, picture in shown}

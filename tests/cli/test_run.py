@@ -58,6 +58,7 @@ def run_on_terminal(program, *arguments, **environment):
 # Exit codes.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("behaviour", "code", "headline", "columns"),
     [("correct", 0, "PASS", 100), ("wrong", 1, "FAIL", 60), ("wrong-reply", 4, "UNKNOWN", 100)],
@@ -87,6 +88,7 @@ def test_invalid_file_exits_2_before_anything_starts(program):
     assert [path.name for path in (program.folder / "results").iterdir()] == [LAST_COMMAND_FILE]
 
 
+@pytest.mark.thorough
 def test_failed_start_exits_3_with_the_nodes_stderr(program):
     result = program.run("run", program.write(echo_experiment("die-at-init")))
     assert (result.returncode, result.stdout) == (3, "")
@@ -196,6 +198,7 @@ def test_a_misspelt_script_gets_the_nearest_file(program):
     assert "Did you mean node.py?" in result.stderr
 
 
+@pytest.mark.thorough
 def test_github_shows_an_input_error_at_its_line(program, monkeypatch):
     summary = program.folder / "summary.md"
     monkeypatch.setenv("GITHUB_ACTIONS", "true")

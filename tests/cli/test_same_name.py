@@ -31,6 +31,7 @@ def index_title():
     return re.search(r"<h1>Results: (.*)</h1>", Path("results/index.html").read_text(encoding="utf-8"))[1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("in_one_command", [True, False])
 def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     files = [write("bad/ask.toml", UNNAMED + TOO_SLOW), write("good/ask.toml", UNNAMED)]
@@ -53,6 +54,7 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     assert index_title() == "2 of 2 as expected"
 
 
+@pytest.mark.thorough
 def test_other_options_do_not_replace_a_failure():
     file = write("ask.toml", SHORT_PAXOS)
     chaosctl("run", "--simulate", file, "--set", SET_TOO_SLOW)

@@ -176,6 +176,7 @@ def test_without_disables_an_operation(workload, operation):
     assert sent_operations() - sent_operations("--without", operation) >= {operation}
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     words = "-w broadcast --node-count 3 --time-limit 2 --rate 100 --nemesis partition --seed 1 --json"
@@ -188,6 +189,7 @@ def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     assert load((run.folder / "experiment.toml").read_text(), catalogue()).system.command == [node]
 
 
+@pytest.mark.thorough
 def test_test_count_stops_at_the_first_failure(tmp_path):
     words = "test -w echo --bin false --time-limit 1 --rate 0 --log-stderr --log-net-send"
     result = CliRunner().invoke(app, [*words.split(), "--test-count", "3", "--results", str(tmp_path), "--seed", "5"])

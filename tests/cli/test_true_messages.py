@@ -39,6 +39,7 @@ def ctrl_c(monkeypatch):
     monkeypatch.setattr(VirtualClock, "_advance_to", advance)
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("ctrl_c")
 @pytest.mark.parametrize(
     "expect",

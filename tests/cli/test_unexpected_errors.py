@@ -153,6 +153,7 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
         assert file in stderr
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", LOG_FILES)
 def test_a_run_that_has_lost_rows_is_shown_but_not_judged(name, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
@@ -205,6 +206,7 @@ def test_open_file_limit_is_reported(files, nodes, tmp_path):
     assert result.stderr.startswith(f"Too many open files: {files} are allowed.")
 
 
+@pytest.mark.thorough
 def test_closed_pipe_keeps_the_exit_code(tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     reader, writer = os.pipe()

@@ -50,6 +50,7 @@ def run_chaosctl(command, exit_code=ExitCode.PASSED):
     return result.stdout
 
 
+@pytest.mark.thorough
 def test_pass_says_how_far_it_holds():
     Path("tcc.toml").write_text(TINY_TCC)
 
@@ -70,6 +71,7 @@ def test_too_little_memory_gives_no_verdict():
     assert "--memory" in run_chaosctl("verify tcc.toml --memory 1MB", ExitCode.UNKNOWN)
 
 
+@pytest.mark.thorough
 def test_counterexample_is_a_run_without_metrics():
     Path("tcc.toml").write_text(TINY_TCC + 'system.broken = "unlogged-decision"\n')
 
@@ -117,6 +119,7 @@ def test_report_draws_every_step_and_no_lost_message():
     assert re.search("(?s)wakes from a timer.*begins a slow sync.*finishes its slow sync.*crash.*restart", report)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("claim", "exit_code"),
     [("", ExitCode.REGRESSED), ('tolerates=("loss",)', ExitCode.UNKNOWN)],
@@ -153,6 +156,7 @@ def test_bad_input_says_what_to_do(arguments, advice):
         run_chaosctl(f"verify {arguments}")
 
 
+@pytest.mark.thorough
 def test_log_shows_progress_and_sigterm_prints_what_is_known():
     Path("tcc.toml").write_text('system.pattern = "tcc"')
     program = "from chaosctl.cli import main, progress; progress.LOG_INTERVAL_S = 0; main()"

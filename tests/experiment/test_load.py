@@ -254,6 +254,7 @@ def build_fault_chain(length):
     return faults
 
 
+@pytest.mark.thorough
 def test_longest_chain_of_faults_is_followed(catalogue):
     text = write_experiment(faults=build_fault_chain(MAX_FAULTS))
     assert len(load(text, catalogue).faults) == MAX_FAULTS

@@ -150,6 +150,7 @@ def test_wildcard_points_on_one_node_get_distinct_occurrences() -> None:
     assert armed_points(run) == [("n2", "*", 7, "crash", 0.0), ("n2", "*", 8, "crash", 0.0)]  # Two crashes, not one.
 
 
+@pytest.mark.thorough
 def test_final_restart_ignores_armed_points(simulate: Any) -> None:
     text = """
         name = "armed"

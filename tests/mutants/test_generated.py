@@ -64,10 +64,12 @@ def all_mutants():
     return generate_mutants()
 
 
+@pytest.mark.thorough
 def test_every_pattern_is_mutated(all_mutants):
     assert {pattern for mutant in all_mutants for pattern in mutant.patterns} == set(PATTERNS)
 
 
+@pytest.mark.thorough
 def test_mutants_differ_from_their_source_and_parse(all_mutants):
     sample = all_mutants[::100]  # There are thousands.
     for mutant in sample:

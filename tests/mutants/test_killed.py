@@ -33,6 +33,7 @@ def test_every_edit_applies():
         assert edited_sources(mutant)
 
 
+@pytest.mark.thorough
 def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
     (bug,) = (bug for bug in planted_bugs() if str(bug) == "two-phase-commit.non-atomic-audit")
     seed = 6

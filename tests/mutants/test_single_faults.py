@@ -61,6 +61,7 @@ ROWS = read_rows()
 EXPLORE_EXPERIMENTS = [name for pattern in TRANSACTION_PATTERNS for name in explore_experiments(pattern)]
 
 
+@pytest.mark.thorough
 def test_every_variant_and_mutant_of_the_transactions_has_a_row():
     assert sorted(row.bug for row in ROWS) == sorted(bugs_by_name())
     assert len(ROWS) >= MIN_ROWS

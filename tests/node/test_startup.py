@@ -119,6 +119,7 @@ async def test_messages_before_init_are_kept_until_the_roles_have_started(bench)
     assert sorted(body["in_reply_to"] for body in node.sent("pong")) == [3, 4]
 
 
+@pytest.mark.thorough
 async def test_too_many_messages_before_init_are_dropped_and_reported(bench):
     node = bench(ponger=Ponger)
     await node.start(init=False)

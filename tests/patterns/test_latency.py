@@ -120,6 +120,7 @@ def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate
     assert_latencies(run, HAND_COUNTS[pattern])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "option", "expected"),
     [
@@ -133,6 +134,7 @@ def test_latency_with_other_options(pattern, option, expected, simulate):
     assert_latencies(run, expected)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "bully", "ring"])
 def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, simulate):
     always_under_way = f"system.options.heartbeat='{TRIP - 1}ms'"

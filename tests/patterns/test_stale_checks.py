@@ -52,6 +52,7 @@ async def run_spawned(calls):
 # Consensus.
 
 
+@pytest.mark.thorough
 def test_raft_counts_no_acknowledgement_that_stalled_for_two_terms(simulate):
     (mutant,) = (mutant for mutant in RAFT if mutant.name == "stale-ack")
     assert simulate(mutant.text).verdict == "pass"

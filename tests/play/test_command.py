@@ -40,6 +40,7 @@ def status_of(player, *request):
     return 200
 
 
+@pytest.mark.thorough
 def test_nobody_else_can_play():
     with playing("raft") as player:
         player.wait_until_served()
@@ -94,6 +95,7 @@ def test_kill_9_leaves_no_process_behind(monkeypatch):
     assert not wait_for_leftovers(mark)
 
 
+@pytest.mark.thorough
 def test_idle_connections_do_not_lock_the_player_out():
     with playing("single") as player, ExitStack() as stack:
         for _ in range(2 * server.MAX_CONNECTIONS):
@@ -101,6 +103,7 @@ def test_idle_connections_do_not_lock_the_player_out():
         assert status_of(player, "frame") == 200
 
 
+@pytest.mark.thorough
 def test_closing_the_terminal_saves_the_game(monkeypatch):
     monkeypatch.setenv("BROWSER", "true")
     terminal, output = os.openpty()

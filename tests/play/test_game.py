@@ -75,6 +75,7 @@ def try_remedy(engine, remedy):
     return {label: results for label, *results in wait_for(lambda: engine.comparison).rows}
 
 
+@pytest.mark.thorough
 @pytest.mark.scaled
 @pytest.mark.parametrize("seed", range(10 if IS_FULL else 1))
 @pytest.mark.parametrize("pattern", PATTERNS)
@@ -212,6 +213,7 @@ def test_the_slower_links_of_a_game_never_outlast_a_timeout():
 THRESHOLDS = 'expect.thresholds = [{ metric = "availability", min = "99%" }]'
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("line", "overrides"), [(THRESHOLDS, []), ("", [THRESHOLDS.replace(" = ", "=")])])
 def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
     Path("mine.toml").write_text(f'grace = "3s"\nsystem.pattern = "single"\n{line}')
@@ -238,6 +240,7 @@ def test_an_application_is_refused_with_the_command_that_tests_it():
         Game(str(EXAMPLES / "tickets" / "tickets.toml"), [], on_processes=False)
 
 
+@pytest.mark.thorough
 def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     with simulating("single") as engine:
         go_to(engine, 1000)
@@ -251,6 +254,7 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     assert f"clients are not served for {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
 
 
+@pytest.mark.thorough
 def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     Path("mine.toml").write_text("""
         system = { pattern = "raft", nodes = 3 }
@@ -264,6 +268,7 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     assert "takeover-time" in read_run(engine.finish()).verdict.why
 
 
+@pytest.mark.thorough
 def test_turning_the_load_off_keeps_the_data_so_far():
     with simulating("tcc") as engine:
         go_to(engine, 1000)
@@ -343,6 +348,7 @@ def test_no_run_or_sweep_pays_for_the_data_of_a_game(monkeypatch):
     assert api.run("tcc", simulate=True, overrides={"workload.rate": 5, "expect.thresholds": []}).verdict != "fail"
 
 
+@pytest.mark.thorough
 def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
     with simulating("tcc", "workload.rate=0") as engine:
         engine.move(Command("isolate", ["n3"]))

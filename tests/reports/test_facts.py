@@ -22,7 +22,7 @@ from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.conftest import EXPERIMENTS, HERE, plan_of, quick_first, text_of
+from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
 from tests.reports.test_summary import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
 
@@ -234,6 +234,7 @@ def simulate_into(folder, experiment, overrides=()):
     return run_one(plan_of(text_of(experiment), overrides=list(overrides)), folder, simulate=True).folder
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[] if name in SAMPLE else [pytest.mark.conformance]) for name in BUILT_IN]
 )
@@ -257,6 +258,7 @@ def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     assert "the disk fault ends" in lines
 
 
+@pytest.mark.thorough
 def test_loss_of_the_network_is_listed(tmp_path):
     lines = check_every_line(simulate_into(tmp_path, "raft-election/leader-crash", ["network.loss=0.05"]))
     assert any(line.startswith("[network] loses") for line in lines)
@@ -396,6 +398,7 @@ def test_unreachable_leader_needs_later_confirmation(store, answer, had_two_lead
     assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
 
 
+@pytest.mark.thorough
 def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
     builder = RunBuilder()
     for at_ms in range(0, 6000, 20):
@@ -421,6 +424,7 @@ def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
     assert facts_of(store(builder, PASS))[0].text == "a one-way partition blocks all messages from n1 to n2"
 
 
+@pytest.mark.thorough
 def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s", head_start = "300ms" }]'
     saved = run_one(plan_of(text_of(SAMPLE[0]), overrides=[pause]), tmp_path, simulate=True)
@@ -428,7 +432,8 @@ def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)
 
 
-@pytest.mark.parametrize("seed", quick_first(1, [1, 3]))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", [1, 3])
 def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simulated, seed):
     run = simulated(f"""
         seed = {seed}

@@ -97,6 +97,7 @@ def test_unknown_request_has_no_lines():
     assert lines_of(paid_twice(), "C") == []
 
 
+@pytest.mark.thorough
 def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     run = paid_twice(insert=HOSTILE_TEXT * 20)
     for at_ms in range(200, 400):

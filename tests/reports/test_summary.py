@@ -50,6 +50,7 @@ def run_with_isolated_node():
     return builder
 
 
+@pytest.mark.thorough
 def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
@@ -71,12 +72,14 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     ]
 
 
+@pytest.mark.thorough
 def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
     downtime = summary_of(store(run_with_isolated_node(), PASS)).downtime
     assert downtime.value.startswith("under 0.0")
     assert " for the majority, 1.00 s for the clients of n" in downtime.value
 
 
+@pytest.mark.thorough
 def test_no_row_of_metrics_is_all_zeros(store):
     table = metric_table(store(run_with_isolated_node(), PASS), show_all=True)
     assert all(re.search("[1-9]", "".join(row[1:])) for row in table.rows)
@@ -97,6 +100,7 @@ def test_a_run_with_three_operations_has_no_charts(store):
     assert not re.search('<svg id="(operations|availability)"', page.render(run))
 
 
+@pytest.mark.thorough
 def test_each_side_has_a_timeline_row(store):
     run = store(run_with_isolated_node(), PASS)
     rows = {row.label.strip(): row.signs for row in timeline(run, 100, UNICODE)}

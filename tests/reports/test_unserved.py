@@ -87,6 +87,7 @@ def printed(render, run) -> str:
     return output.getvalue()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", [name for name in PATTERNS if name != "failure-detector"])  # It has no clients.
 def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
     finished = simulate(TROUBLED, overrides=[f"system.pattern={pattern}"]).finished
@@ -99,6 +100,7 @@ def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
         assert all(reason.option_seconds and reason.is_default for reason in reasons if reason.kind == "timer")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft-election", "bully", "ring"])
 def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, pattern):
     """These use one text with and without a timer, so the test above cannot tell."""
@@ -108,6 +110,7 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
     assert "request_timeout" in {reason.option for reason in unserved_reasons(recording, "all")}
 
 
+@pytest.mark.thorough
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
     counts = [reason["operations"] for reason in document.as_json(run)["unserved"]["all"]]
@@ -117,12 +120,14 @@ def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     assert all("not applied in time" in report for report in reports)
 
 
+@pytest.mark.thorough
 def test_a_value_from_the_file_is_no_default(simulated):
     run = simulated(SLOW_LEADER.replace("options = {", 'options = { request_timeout = "350ms",'))
     assert main_reason(run).startswith("gave up after `request_timeout`, 350 ms:")
     assert not costly_default(run)
 
 
+@pytest.mark.thorough
 def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(simulated):
     """A round trip of 60 ms makes the default of 50 ms three times as long."""
     assert costly_default(simulated(CONTENDED)).endswith("hit the default lock_timeout, 150 ms")

@@ -45,6 +45,7 @@ def run_with(on_processes, tmp_path):
     return run
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("behaviour", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)
@@ -52,6 +53,7 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     assert {check.result for check in run.finished.verdict.checks.values()} == {"pass"}, run.why
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("behaviour", "nodes", "unserved"),
     [

@@ -66,6 +66,7 @@ def test_a_link_rule_can_name_regions_and_overrides_their_round_trip(simulate):
     assert by_region(run, "latency-p50") == [2, 2, 100 + 75]
 
 
+@pytest.mark.thorough
 def test_clients_fail_over_to_the_nearest_node(simulate):
     assert by_region(simulate(REGIONS, overrides=[with_fault('kind = "crash", target = "n3"')]), "latency-max")[0] == 2
 
@@ -123,6 +124,7 @@ def test_a_delay_of_a_region_includes_its_clients(simulate, ends, latencies_ms):
     assert by_region(run, "latency-p50", "faults") == latencies_ms
 
 
+@pytest.mark.thorough
 def test_a_trigger_can_wait_for_a_region(simulate):
     fault = 'faults=[{ kind = "pause", target = "us", duration = "1s", when = { message = "read", from = "asia" } }]'
     recording = simulate(REGIONS, overrides=[fault]).finished.recording
@@ -131,6 +133,7 @@ def test_a_trigger_can_wait_for_a_region(simulate):
     assert (recording.faults[0].time, recording.faults[0].targets) == (first_read.time, ["n2", "n3"])
 
 
+@pytest.mark.thorough
 def test_thresholds_and_reports_have_values_by_region(tmp_path):
     file = tmp_path / "far.toml"
     thresholds = (f'{{ metric = "latency-p50", region = "{region}", max = "100ms" }}' for region in ("eu", "asia"))

@@ -146,6 +146,7 @@ def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
         assert "is a link" in run_command(command, "results/a/latest"), command
 
 
+@pytest.mark.thorough
 def test_no_command_writes_through_a_link(run_folder, tmp_path):
     for name in ("report.html", "junit.xml", "../sweep"):
         (run_folder / name).symlink_to(tmp_path / "outside")

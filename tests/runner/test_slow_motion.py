@@ -74,6 +74,7 @@ def fake_run(verdict="pass", needs=0, *, is_suspected=False, interrupted=False, 
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     slowdown = 4
@@ -163,6 +164,7 @@ def test_a_disturbed_run_is_repeated_more_slowly(monkeypatch, tmp_path, runs, sl
     assert len({id(call.args[0].workload) for call in calls}) == len(calls), "a workload has state"
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
     async def stall(conductor):

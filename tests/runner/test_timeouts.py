@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from tests.conftest import plan_of, quick_first
+from tests.conftest import plan_of
 
 
 def on_slow_network(pattern):
@@ -55,9 +55,8 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
     assert simulate(text, overrides=suggested).verdict == "pass"
 
 
-@pytest.mark.parametrize(
-    ("latency", "timeout"), quick_first(1, [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
 def test_a_short_client_timeout_is_unknown_instead_of_a_failure(simulate, latency, timeout):
     """An operation takes at least two round trips, so none is answered in time."""
     text = on_slow_network("quorum-register")
@@ -143,10 +142,12 @@ def test_defaults_follow_the_slowest_round_trip_that_they_must_cover(rules, fact
     assert plan.experiment.workload.timeout == client_timeout_s
 
 
+@pytest.mark.thorough
 def test_a_correct_pattern_passes_on_slow_links(simulate):
     assert simulate(with_links('from = "acceptor", to = "acceptor", latency = "130ms"')).verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(simulate):
     text = with_links('message = "promise_log", latency = "250ms"')
 
@@ -156,6 +157,7 @@ def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(sim
     assert simulate(text, overrides=suggested).verdict == "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("latency", "is_warned"), [("120ms", True), ("40ms", False)])
 def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, latency, is_warned):
     """n1 and n2 are a majority, so the run passes in either case."""

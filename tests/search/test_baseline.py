@@ -272,6 +272,7 @@ def test_most_patterns_have_a_baseline():
     assert len(WITH_BASELINE) >= 20
 
 
+@pytest.mark.thorough
 def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
@@ -346,6 +347,7 @@ def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosc
     )
 
 
+@pytest.mark.thorough
 def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
     crash = 'faults=[{kind="crash", target="n3", at="10ms", restart_after="10ms"}]'
     for edit in (crash, "grace=60ms", "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):

@@ -65,6 +65,7 @@ def explore(arguments):
 # What it tries.
 
 
+@pytest.mark.thorough
 def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers):
     workers.verdict_of = lambda _job: "pass"
     result = chaosctl(f"explore {UNDER_LOAD} --seeds 3")
@@ -80,6 +81,7 @@ def test_neither_part_starves_the_other_even_if_one_run_takes_all_the_time(worke
     assert explore(UNDER_LOAD)["runs"] == {"no fault": 1, "a single fault": 1, "random faults": 1}
 
 
+@pytest.mark.thorough
 def test_an_interrupted_exploration_does_not_pass_and_is_resumed(workers):
     def interrupt_the_second_seed(job):
         if job.swarm and job.seed == 1:

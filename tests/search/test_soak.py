@@ -88,6 +88,7 @@ def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(20))
 
 
+@pytest.mark.thorough
 def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate):
     text = """
     duration = "1500ms"

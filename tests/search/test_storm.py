@@ -64,6 +64,7 @@ def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
     assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code in (0, 4)
 
 
+@pytest.mark.thorough
 def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
     echo_file()
     result = CliRunner().invoke(app, "explore --seeds 5 --workers 1 parrot.toml")
@@ -78,6 +79,7 @@ def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
     assert "%" not in result.stdout
 
 
+@pytest.mark.thorough
 def test_without_a_claim_only_a_minority_ever_crashes():
     counts = set()
     for experiment in draws(echo_file()):
@@ -90,6 +92,7 @@ def test_without_a_claim_only_a_minority_ever_crashes():
     assert counts == {0, 1, 2}
 
 
+@pytest.mark.thorough
 def test_faults_stay_within_the_claim():
     experiments = draws(echo_file('tolerates=("loss", "pause")'))
     assert {fault.kind for experiment in experiments for fault in experiment.faults} == {"loss", "pause"}
@@ -102,6 +105,7 @@ def test_misspelt_claim_or_offer_is_an_error(keywords, word):
         draws(echo_file(keywords))
 
 
+@pytest.mark.thorough
 def test_seeds_vary_what_the_file_leaves_open_and_nothing_that_it_sets():
     text = echo_file('swarm={"disk.sync": ["1ms", "3ms"]}')
     assert {each.system.nodes for each in draws(text)} == {3, 4, 5}
@@ -129,6 +133,7 @@ def test_node_that_is_cut_off_gets_further_writes():
     assert {(row.f, row.node) for row in sent} == {("write", "n2")}
 
 
+@pytest.mark.thorough
 def test_offers_follow_what_the_file_lets_a_seed_choose():
     text = 'system.pattern = "tcc"\nswarm = { "system.pattern" = ["tcc", "single"], "network.latency" = ["300ms"] }'
     experiments = draws(text, seeds=10)
@@ -136,6 +141,7 @@ def test_offers_follow_what_the_file_lets_a_seed_choose():
     assert all(each.workload.timeout > 10 for each in experiments)
 
 
+@pytest.mark.thorough
 def test_seeds_with_few_operations_write_before_they_read_and_reach_the_recovered_system():
     text = 'system.pattern = "quorum-register"\nworkload = { rate = 2, burst = 1, options = { reads = 0.999 } }'
     for experiment in draws(text, seeds=6):

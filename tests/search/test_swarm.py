@@ -87,6 +87,7 @@ def test_drawn_experiment_round_trips():
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 
 
+@pytest.mark.thorough
 def test_seeds_draw_different_subsets_of_the_faults():
     subsets = set()
     for faults in draw_schedules():
@@ -95,6 +96,7 @@ def test_seeds_draw_different_subsets_of_the_faults():
     assert len(subsets) > 40
 
 
+@pytest.mark.thorough
 def test_seeds_draw_different_times_and_strengths():
     losses = draw_faults("loss")
     assert len({loss.at for loss in losses}) == len(losses)
@@ -107,6 +109,7 @@ def test_seeds_draw_different_times_and_strengths():
     assert all(0.15 <= probability <= 0.3 for probability in probabilities)  # The file's, or down to half.
 
 
+@pytest.mark.thorough
 def test_some_link_faults_are_narrowed():
     total_losses = [loss for loss in draw_faults("loss") if loss.probability == 1]
     assert any(loss.message for loss in total_losses)
@@ -115,6 +118,7 @@ def test_some_link_faults_are_narrowed():
         assert loss.message or not covers_every_link
 
 
+@pytest.mark.thorough
 def test_explicit_endpoints_are_kept():
     text = """
     name = "named-ends"
@@ -127,6 +131,7 @@ def test_explicit_endpoints_are_kept():
     assert len({fault.message for fault in drawn}) > 2
 
 
+@pytest.mark.thorough
 def test_some_seeds_hit_one_node_with_all_their_faults():
     single_nodes = {"random", "n1", "n2", "n3", "n4"}
     targets_of_all_seeds = set()
@@ -137,6 +142,7 @@ def test_some_seeds_hit_one_node_with_all_their_faults():
     assert len(targets_of_all_seeds) > 2
 
 
+@pytest.mark.thorough
 def test_some_faults_begin_soon_after_another():
     gaps_s = []
     for faults in draw_schedules():
@@ -147,6 +153,7 @@ def test_some_faults_begin_soon_after_another():
     assert short_gaps > len(gaps_s) / 4
 
 
+@pytest.mark.thorough
 def test_some_repeats_wait_for_the_end():
     repeated_crash = """
 [[faults]]
@@ -174,6 +181,7 @@ CHOICES = """
 """
 
 
+@pytest.mark.thorough
 def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
         experiment = load(EXPERIMENT + CHOICES, catalogue(), overrides=overrides)
@@ -224,11 +232,13 @@ def test_unsupported_key_is_refused(line, message):
     assert line in str(refused.value)
 
 
+@pytest.mark.thorough
 def test_faults_active_from_the_start_stay():
     for seed in range(20):
         assert draw_experiment(load(MANY_FAULTS, catalogue()), seed).faults[0].name == "lossy"
 
 
+@pytest.mark.thorough
 def test_dropped_predecessor_gives_a_start_time():
     text = """
 name = "x"
@@ -265,12 +275,14 @@ def test_only_swarms_ignore_ineffective_faults():
     assert run_seed(SeedJob(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
 
 
+@pytest.mark.thorough
 def test_some_crashes_wait_for_a_point():
     crashes = draw_faults("crash")
     waiting = [crash for crash in crashes if crash.when is not None]
     assert 0.3 < len(waiting) / len(crashes) < 0.7
 
 
+@pytest.mark.thorough
 def test_a_crash_waits_for_its_time_and_then_for_its_point():
     crash_at_point = """
 [[faults]]

@@ -73,6 +73,7 @@ def test_what_cannot_work_is_refused_before_any_run(command, advice):
     assert not list(Path("results").glob("*/"))
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
@@ -91,6 +92,7 @@ def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     assert chaosctl(command).exit_code == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch, tmp_path):
     monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Pause))
@@ -152,6 +154,7 @@ def run_for(real_run, monkeypatch):
     return run
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has(run_for):
     result, runs = run_for("")
@@ -168,6 +171,7 @@ def test_a_service_that_promises_no_durability_gets_no_crash_points(run_for):
     assert "Not tried: crash points (the file says promise" in result.stdout
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for, monkeypatch):
     monkeypatch.setattr(series.PointSearch, "next_run", lambda _: {None: series.Trial("n1", points=("unlink a:pre",))})
@@ -177,6 +181,7 @@ def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for
     assert sum(each.generated.time_limit + 10 for each in drawn) == pytest.approx(295, abs=15)
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("passes_before", [0, 1])
 @pytest.mark.parametrize(
@@ -190,6 +195,7 @@ def test_an_unknown_run_is_repeated_once_before_it_decides(run_for, passes_befor
     assert len(runs.plans) == (passes_before + 2 if exit_code == 1 else 5)
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for):
     result, runs = run_for("--time 10m")
@@ -199,6 +205,7 @@ def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for)
     assert runs.kept() == ["run-1", "run-6"]
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_no_later_pass_hides_the_run_that_explains_the_exit_code(run_for):
     result, runs = run_for("--seeds 3", "pass", "unknown", "unknown")
@@ -206,6 +213,7 @@ def test_no_later_pass_hides_the_run_that_explains_the_exit_code(run_for):
     assert runs.folders[2] in read_last_command(Path("results")).folders(Path("results"))
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_ctrl_c_keeps_what_was_measured(run_for):
     result, runs = run_for("--time 10m", "pass", "pass", "ctrl-c")
@@ -215,6 +223,7 @@ def test_ctrl_c_keeps_what_was_measured(run_for):
     assert runs.kept() == ["run-1", "run-2"]
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_json_is_the_document_of_a_sweep(run_for):
     result, _ = run_for("--seeds 1 --json", "unknown", "unknown", "fail")

@@ -289,6 +289,7 @@ def test_invalid_variables_end_the_node_with_their_line(value, message, simulate
     assert f"toy.py, line {line_of(value)}: {message}" in result.why
 
 
+@pytest.mark.thorough
 def test_reports_show_the_step_that_cuts_a_log():
     write_toy(CUTS_ITS_LOG.replace("del self.log[1:]", 'del self.log[1:]; self.number = "<b>"'), LOG_IS_WHOLE)
     folder = run(results="results").folder

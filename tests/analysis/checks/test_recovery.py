@@ -5,7 +5,6 @@ The leader crashes 200 ms before the workload ends.
 
 import pytest
 
-from tests.conftest import quick_first
 
 LATE_LEADER_CRASH = """
 name = "late-crash"
@@ -31,13 +30,15 @@ LONG_TIMEOUTS = {
 }
 
 
-@pytest.mark.parametrize("pattern", quick_first(1, LONG_TIMEOUTS))
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", LONG_TIMEOUTS)
 def test_long_timeouts_extend_the_time_to_recover(pattern, simulate):
     options = f"options = {{ {LONG_TIMEOUTS[pattern]} }}"
     text = LATE_LEADER_CRASH.format(duration="15s", at="14800ms", pattern=pattern, options=options)
     assert simulate(text, seed=1).verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_short_grace_period_does_not_fail(simulate):
     text = LATE_LEADER_CRASH.format(duration="2s", at="1800ms", pattern="raft-election", options="")
     assert simulate(text, seed=1).verdict == "pass"

@@ -45,6 +45,7 @@ def call_every_100_ms(run, fails=lambda _ms: False, **call):
 # Availability and latency.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("grace_s", [0.5, 4])
 def test_half_downtime_gives_half_availability(simulate, grace_s):
     run = simulate(experiment_text(CRASH), overrides=[f"grace={grace_s}s"])
@@ -68,6 +69,7 @@ def test_faults_do_not_change_the_request_schedule(simulate):
     assert len(request_schedule("")) == 400
 
 
+@pytest.mark.thorough
 def test_two_of_five_nodes_in_the_minority_leave_60_percent(simulate):
     split = '{ kind = "partition", groups = [["n1", "n3"], ["rest"]], at = "1s", duration = "2s" }'
     run = simulate(experiment_text(split, 'rate = 50, timeout = "500ms"', pattern="quorum-register", nodes=5))
@@ -81,6 +83,7 @@ def test_the_first_election_is_no_outage(simulate):
     assert run.metric("availability") == 1
 
 
+@pytest.mark.thorough
 def test_operations_that_move_during_the_first_election_add_no_latency(simulate):
     """A write needs one round trip of 80 ms. One that n1 refuses at the start crosses the ocean twice more."""
     run = simulate("""
@@ -125,6 +128,7 @@ def test_unsent_operations_are_unavailable(simulate):
     assert run.metric("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
 
 
+@pytest.mark.thorough
 def test_an_overloaded_client_lowers_availability(simulate):
     """Each operation takes 20 ms. In the 4 s and the 0.45 s that the last ones may wait, 222 of 400 are done."""
     workload = 'rate = 100, timeout = "500ms", clients = 1, max_clients = 1'
@@ -132,6 +136,7 @@ def test_an_overloaded_client_lowers_availability(simulate):
     assert run.metric("availability") == about(222 / 400)
 
 
+@pytest.mark.thorough
 def test_a_silent_node_gets_one_increment_at_a_time(simulate):
     """The first timeout holds about 6 increments, and each of the other 19 at most one. Unbounded, it would be 120."""
     run = simulate(experiment_text(CRASH, 'kind = "counter", rate = 100, timeout = "100ms"', "eventual"))
@@ -172,6 +177,7 @@ def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     assert run.metric("availability") == 1
 
 
+@pytest.mark.thorough
 def test_delayed_answers_count_as_available(simulate):
     delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
     run = simulate(experiment_text(delay, "rate = 50", nodes=2))

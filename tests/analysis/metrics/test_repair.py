@@ -21,26 +21,25 @@ expect.thresholds = [
 """The leader fails at 1 s, and no node takes over. So every time is about 1 s if it is back at 2 s."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "most", "result"),
-    quick_first(
-        3,
-        [
-            ('kind = "crash"', "1500ms", "unknown"),
-            ('kind = "crash"', "500ms", "fail"),
-            ('kind = "crash", restart_after = "1s"', "1500ms", "pass"),
-            ('kind = "pause"', "1500ms", "unknown"),
-            ('kind = "pause"', "500ms", "fail"),
-            ('kind = "crash", restart_after = "1001ms"', "1500ms", "unknown"),
-            ('kind = "crash", duration = "1s"', "1500ms", "pass"),
-        ],
-    ),
+    [
+        ('kind = "crash"', "1500ms", "unknown"),
+        ('kind = "crash"', "500ms", "fail"),
+        ('kind = "crash", restart_after = "1s"', "1500ms", "pass"),
+        ('kind = "pause"', "1500ms", "unknown"),
+        ('kind = "pause"', "500ms", "fail"),
+        ('kind = "crash", restart_after = "1001ms"', "1500ms", "unknown"),
+        ('kind = "crash", duration = "1s"', "1500ms", "pass"),
+    ],
 )
 def test_only_an_end_in_the_file_lets_a_max_pass(simulate, fault, most, result):
     run = simulate(NOBODY_SWITCHES.format(fault=fault, most=most)).finished
     assert [threshold.result for threshold in run.verdict.thresholds] == [result, result]
 
 
+@pytest.mark.thorough
 def test_times_that_start_at_the_repair_are_exact(simulate):
     metrics = simulate(NOBODY_SWITCHES.format(fault='kind = "crash"', most="1s")).finished.metrics
     assert metrics.find("downtime", phase="faults").is_lower_bound
@@ -83,6 +82,7 @@ def test_each_time_is_a_lower_bound_only_if_the_file_leaves_its_fault_open(simul
     assert run.finished.metrics.find(metric).is_lower_bound == (not end)
 
 
+@pytest.mark.thorough
 def test_takeover_without_our_help_is_exact(simulate):
     run = simulate("""
         name = "leader-stays-down"

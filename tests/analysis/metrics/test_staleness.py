@@ -6,7 +6,6 @@ Siblings are concurrent values that one read returns together. Times are in ms.
 import pytest
 
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
-from tests.conftest import quick_first
 
 
 class Store(RunBuilder):
@@ -103,7 +102,8 @@ def test_unrelated_events_with_the_same_names_are_ignored():
     assert Store().event(150, "n1", "discarded", role="server", writes=1).value("lost-writes") is None
 
 
-@pytest.mark.parametrize("keys", quick_first(1, [1, 3]))
+@pytest.mark.thorough
+@pytest.mark.parametrize("keys", [1, 3])
 def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
     """This follows the words of docs/reference/metrics.md, on the raw rows."""
     run = simulate("cap/eventual", overrides=[f"workload.options.keys={keys}"]).finished

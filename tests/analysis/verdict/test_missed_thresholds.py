@@ -118,6 +118,7 @@ expect.thresholds = [{ metric = "availability", min = "99%" }]
 """
 
 
+@pytest.mark.thorough
 def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
     Path("crash.toml").write_text(LEADER_CRASH)
     screen = CliRunner().invoke(app, ["run", "--simulate", "crash.toml"]).stdout

@@ -116,6 +116,7 @@ def test_a_search_finds_the_bug_without_a_grace_period(name):
 # A correct pattern does not fail, whatever the timing.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "two-phase-commit", "bully"))
 def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
     text = 'grace = "0s"\nsettle = "0s"' + late_fault_experiment(pattern, "crash")
@@ -128,6 +129,7 @@ def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
     assert not search_result.is_suspected, search_result.why
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "raft-election"))
 def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(pattern):
     text = late_fault_experiment(pattern, "crash")

@@ -659,6 +659,7 @@ def test_verdict(run, verdict):
     assert run.verdict() == verdict
 
 
+@pytest.mark.thorough
 def test_other_names_of_tables_and_columns_change_no_verdict():
     names = ["id{}", "created_at{}", "retry_count{}", "position{}", "audit_log{}", "x{}"]
     for case, (run, verdict) in CASES.items():

@@ -80,6 +80,7 @@ def judged_instances(name, ignore=(), matters=()):
     return [judge_trials(replace(empty, events=list(events)), ignore, matters) for _instance, events in instances]
 
 
+@pytest.mark.thorough
 def test_a_counted_retry_beside_a_clean_abort_is_a_question_and_its_answer_passes():
     [(_reference, [judgement])] = judged_instances("counted-retry")
     [question] = judgement.symptoms

@@ -46,6 +46,7 @@ def test_the_number_of_special_cases_changes_only_on_purpose():
     assert len(SPECIAL_CASES) == 21
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("owner", "name"), SPECIAL_CASES)
 def test_each_special_case_decides_a_recorded_trial(owner, name, monkeypatch):
     instances = judged_once(RECORDED_ELSEWHERE.get(name, "designs"))

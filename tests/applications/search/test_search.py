@@ -152,6 +152,7 @@ def counted(cluster, disk, *, repeats=False):
     return [(name, cluster.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
 def test_a_search_ends_and_counts_each_trial_once(workers, limit):
     for seed in range(25):
@@ -168,6 +169,7 @@ def test_a_search_ends_and_counts_each_trial_once(workers, limit):
             assert sum(len(each.trials) for each in cluster.instances) == len(trials + repeated), seed
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workers", [1, 3])
 def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkeypatch):
     monkeypatch.setitem(globals(), "BUGS", set())
@@ -181,6 +183,7 @@ def test_each_name_to_review_is_repeated_once_and_after_the_plan(workers, monkey
         assert [each for each in cluster.log if each in ("trial", "repetition")][-3:] == ["repetition"] * 3, seed
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workers", [1, 3])
 def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(workers):
     for seed in range(15):
@@ -196,6 +199,7 @@ def test_a_resumed_search_runs_only_the_trials_and_repetitions_that_are_left(wor
         assert not disk.record.is_interrupted
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workers", [1, 2, 4])
 def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers):
     for seed in range(15):

@@ -7,6 +7,7 @@
 from itertools import pairwise
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -35,6 +36,7 @@ def match_all(*_: str) -> bool:
     return True
 
 
+@pytest.mark.thorough
 @given(times_ns, probabilities, probabilities, seeds)
 def test_message_is_never_delivered_before_it_was_sent(now: int, loss: float, duplicate: float, seed: int) -> None:
     assert all(time >= now for time in Link(LATENCY, loss, duplicate).arrival_times(now, Random(seed)))
@@ -66,6 +68,7 @@ def test_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, re
     assert not times or times[0] >= due_ns
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(gaps_ns, sizes), min_size=1, max_size=30))
 def test_bandwidth_limit_queues_messages_without_loss(sends: list[tuple[int, int]]) -> None:
     bandwidth = 1e6  # Bytes per second.

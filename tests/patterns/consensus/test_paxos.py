@@ -207,6 +207,7 @@ def test_chosen_value_survives_a_crash_of_all_nodes(simulate):
     assert len(run.events("chosen_seen")) > len({event["node"] for event in run.events("chosen_seen")})
 
 
+@pytest.mark.thorough
 def test_proposers_without_a_majority_wait_and_do_not_guess(simulate):
     run = simulate("paxos/minority-partition", seed=4)
     assert run.verdict == "pass"

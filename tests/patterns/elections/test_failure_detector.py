@@ -88,6 +88,7 @@ async def test_monitor_suspects_a_silent_node_until_its_next_heartbeat():
     assert calls.replied == [SuspectsOk(suspected=["n3"]), SuspectsOk(suspected=[])]
 
 
+@pytest.mark.thorough
 def test_nfd_s_metrics_match_the_closed_form():
     shift_s = 0.05
     measured = simulated(shift_s, heartbeats=3_000)  # About 160 mistakes.
@@ -114,6 +115,7 @@ def test_closed_form_matches_a_hand_calculation():
 # Whole runs.
 
 
+@pytest.mark.thorough
 def test_detection_time_is_within_its_bound(simulate):
     heartbeat_ms = 20
     shift_ms = 30

@@ -160,6 +160,7 @@ async def test_leading_holder_releases_nothing_when_its_renewal_is_refused():
 # Whole runs.
 
 
+@pytest.mark.thorough
 def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
     run = simulate("lease/late-write", seed=2)
     assert run.verdict == "pass"
@@ -168,6 +169,7 @@ def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
     assert all(b"token" in bytes(row.body) for row in refusals)
 
 
+@pytest.mark.thorough
 def test_successor_waits_for_the_lease_of_a_crashed_holder_to_run_out(simulate):
     run = simulate("lease/holder-crash", seed=2, overrides=["workload.rate=20"])
     assert run.metric("takeover-time") > 0.3

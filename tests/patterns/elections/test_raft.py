@@ -256,6 +256,7 @@ def test_candidate_waits_for_its_own_vote_to_sync(simulate):
     assert elected.fields["votes"] == ["n1", "n2", "n3", "n4"]
 
 
+@pytest.mark.thorough
 def test_fixed_election_timeout_does_not_hang(simulate):
     timeouts = [f"system.options.election_timeout_{end}='150ms'" for end in ("min", "max")]
     run = simulate("raft-election/no-fault", seed=3, overrides=timeouts)  # Rounding can cause a busy loop.
@@ -277,6 +278,7 @@ def test_uncontested_election_message_count(options, per_voter, simulate):
     assert run.metric("messages-per-election") == per_voter * 4  # Four other voters.
 
 
+@pytest.mark.thorough
 def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
     run = simulate("raft-election/leader-in-minority", seed=3)
     assert run.verdict == "pass"
@@ -284,11 +286,13 @@ def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
     assert "no-quorum" in [event["why"] for event in run.events("stepped_down")]
 
 
+@pytest.mark.thorough
 def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
     assert simulate("raft-election/rejoin", seed=2, overrides=["workload.rate=10"]).metric("elections") == 1
     assert simulate("raft-election/rejoin-plain", seed=2, overrides=["workload.rate=10"]).metric("elections") > 1
 
 
+@pytest.mark.thorough
 def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate):
     unchecked = simulate("raft-election/deaf-leader-unchecked", seed=2)
     checked = simulate("raft-election/deaf-leader", seed=2)
@@ -296,6 +300,7 @@ def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate
     assert checked.metric("elections") == 2
 
 
+@pytest.mark.thorough
 def test_store_follows_the_newest_announcement_in_any_order(simulate, monkeypatch):
     """Two announcements that arrive together may be handled in either order. Here the oldest always comes last."""
     oldest_by_node = {}

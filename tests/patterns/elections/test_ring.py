@@ -188,5 +188,6 @@ def test_side_with_a_minority_elects_and_refuses(simulate):
     assert "no-majority" in [event["why"] for event in run.events("stepped_down")]
 
 
+@pytest.mark.thorough
 def test_leader_that_returns_does_not_unseat_its_successor(simulate):
     assert simulate("ring/leader-crash", seed=2, overrides=["workload.rate=10"]).metric("elections") == 2

@@ -289,6 +289,7 @@ def test_transfer_succeeds_after_a_lock_timeout(simulate):
     assert [event["decision"] for event in run.events("decided")] == ["commit", "abort", "commit", "commit"]
 
 
+@pytest.mark.thorough
 def test_missing_commit_messages_fail_the_availability_threshold(simulate):
     skip_commit_message = Edit(
         "TransactionManager.tell_commit", "await self.send(participant, Commit(gid=transaction.gid))", "pass"

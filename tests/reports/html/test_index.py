@@ -40,6 +40,7 @@ def linked_page(markup):
     return (RESULTS / unquote(re.search(r'href="([^"]*)"', markup)[1])).read_text(encoding="utf-8")
 
 
+@pytest.mark.thorough
 def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
     chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
     chaosctl("run", "--simulate", experiment("z"))
@@ -86,6 +87,7 @@ def test_lower_bounds_and_missing_values_do_not_look_exact():
     assert "<circle" not in entry
 
 
+@pytest.mark.thorough
 def test_damage_is_listed_and_foreign_folders_are_ignored():
     for name in ("a", "b"):
         chaosctl("run", "--simulate", experiment(name))
@@ -104,6 +106,7 @@ def test_damage_is_listed_and_foreign_folders_are_ignored():
     assert "<img>" not in "".join(index())
 
 
+@pytest.mark.thorough
 def test_an_earlier_pass_does_not_hide_that_an_experiment_could_not_run():
     chaosctl("run", "--simulate", experiment("a"))
     chaosctl("run", "--simulate", experiment("a", "nonsense = 1\n"))
@@ -111,6 +114,7 @@ def test_an_earlier_pass_does_not_hide_that_an_experiment_could_not_run():
     assert "(could not run)" in words(index()[0])
 
 
+@pytest.mark.thorough
 def test_built_in_experiments_are_named_without_the_folder_of_the_installation():
     for seed in (1, 2):
         chaosctl("run", "--simulate", "paxos/duel", "--set", f"seed={seed}")

@@ -62,6 +62,7 @@ def test_pass_shows_the_failure_rate_bound():
     ]
 
 
+@pytest.mark.thorough
 def test_failures_list_seeds_and_a_run():
     group = {"violates": "agreement", "count": 12, "why": "two values", "seeds": list(range(12)), "run": "results/x/1"}
     text = render_with(failed=12, as_expected=False, rate_below=None, groups=[group], unknown_reasons=["too few"])

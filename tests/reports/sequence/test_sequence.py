@@ -159,7 +159,8 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
-@pytest.mark.parametrize("name", quick_first(2, FIGURES))
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", FIGURES)
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     lines = rows_as_text(simulated(name))
     remaining = iter(lines)
@@ -250,6 +251,7 @@ def test_restart_is_ours_unless_the_file_has_it(simulated, end, words):
     assert words in rows_as_text(simulated(text))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("nth", [1, 40])
 def test_diagram_shows_the_exchange_in_which_a_trigger_fired(simulated, nth):
     when = f'when = {{ message = "commit", nth = {nth} }}'
@@ -322,6 +324,7 @@ NEEDS = {
 CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[] if name in CAUSAL_SAMPLE else pytest.mark.conformance) for name in BUILT_IN]
 )

@@ -73,6 +73,7 @@ def test_long_request_keeps_the_message_that_the_fault_hit(store):
     assert len(text.splitlines()) < 30
 
 
+@pytest.mark.thorough
 def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
     result = run_folder("--junit", "out/junit.xml", "--html", "--results", "it's a folder")
     assert result.exit_code == 1
@@ -85,6 +86,7 @@ def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
     assert "strict" in CliRunner().invoke(app, shlex.split(command)).stdout
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("options", "names", "exit_code"),
     [
@@ -101,6 +103,7 @@ def test_k_selects_and_x_stops(run_folder, options, names, exit_code):
     assert getattr(result.exception, "exit_code", result.exit_code) == exit_code
 
 
+@pytest.mark.thorough
 def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypatch):
     def run_until_second(plan, real=run_command.run_one, **options):
         if plan.experiment.name != "first":
@@ -117,6 +120,7 @@ def test_junit_does_not_overwrite_an_experiment(run_folder):
     assert Path("chaos/first.toml").read_text() == CRASH
 
 
+@pytest.mark.thorough
 def test_json_is_a_short_summary_with_plain_numbers(run_folder):
     text = run_folder("--json", "-k", "strict").stdout
     summary = json.loads(text)

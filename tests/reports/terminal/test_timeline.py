@@ -47,6 +47,7 @@ def test_rows_fill_the_width(store):
         assert widths == {width}
 
 
+@pytest.mark.thorough
 def test_full_level_means_no_failure(store):
     builder = steady_run().call(5000, 5, "fail:temporarily-unavailable")
     for number in range(2000):

@@ -52,6 +52,7 @@ def test_a_failed_start_command_makes_the_verdict_unknown(run_nodes):
     assert "ended with status 2: ls: cannot access" in run.why
 
 
+@pytest.mark.thorough
 def test_a_hanging_end_command_makes_the_verdict_unknown(run_nodes):
     run = run_nodes("correct", more=command_fault(start=["true"], end=["sleep", "600"], timeout="1s"))
 

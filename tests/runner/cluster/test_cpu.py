@@ -15,7 +15,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
-from tests.conftest import plan_of, quick_first
+from tests.conftest import plan_of
 
 SINGLE = """
 name = "cpu"
@@ -93,6 +93,7 @@ def test_failures_that_a_fault_explains_do_not_make_a_busy_node_overloaded(simul
     assert (run.verdict, run.metric("overload-time")) == ("pass", 0)
 
 
+@pytest.mark.thorough
 def test_an_overload_that_lasts_is_unknown_and_names_the_node_its_queue_and_its_busy_share(simulate):
     run = simulate(SINGLE + "workload = { rate = 200 }")
 
@@ -103,6 +104,7 @@ def test_an_overload_that_lasts_is_unknown_and_names_the_node_its_queue_and_its_
     assert run.finished.metrics.find("overload-time").is_lower_bound
 
 
+@pytest.mark.thorough
 def test_a_spike_that_the_node_works_off_passes_with_the_length_of_the_overload(simulate):
     stages = '[{ duration = "1s", rate = 240 }, { duration = "0s", rate = 20 }]'
     run = simulate(f"{SINGLE}workload = {{ rate = 240, stages = {stages} }}")
@@ -113,9 +115,8 @@ def test_a_spike_that_the_node_works_off_passes_with_the_length_of_the_overload(
     assert run.verdict == "pass"
 
 
-@pytest.mark.parametrize(
-    "pattern", quick_first(2, ["failure-detector", "lease", "multi-paxos", "split-brain", "outbox"])
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", ["failure-detector", "lease", "multi-paxos", "split-brain", "outbox"])
 def test_a_correct_pattern_that_is_overloaded_neither_passes_nor_fails_nor_gets_advice_to_wait(simulate, pattern):
     overrides = [f"system.pattern={pattern}", "system.nodes=3", "duration=1.5s", "cpu.queue=100"]
     run = simulate(SINGLE + "workload = { rate = 500 }", overrides=overrides)
@@ -126,6 +127,7 @@ def test_a_correct_pattern_that_is_overloaded_neither_passes_nor_fails_nor_gets_
     assert "Set " not in reasons
 
 
+@pytest.mark.thorough
 def test_an_overload_excuses_no_violation(simulate):
     overrides = ["system.pattern=eventual", "system.nodes=3", "duration=1s", "cpu.queue=20"]
     run = simulate(SINGLE + 'workload = { rate = 300 }\nexpect = { checks = ["linearizable"] }', overrides=overrides)
@@ -134,6 +136,7 @@ def test_an_overload_excuses_no_violation(simulate):
     assert "linearizable" in run.violated
 
 
+@pytest.mark.thorough
 def test_the_first_screen_and_the_page_say_overloaded_and_check_agrees(tmp_path):
     (tmp_path / "cpu.toml").write_text(SINGLE + "workload = { rate = 200 }")
     screen = CliRunner().invoke(app, ["run", "--simulate", "cpu.toml"])
@@ -177,6 +180,7 @@ def test_a_real_system_refuses_the_table_with_its_line(system, problem):
     assert problem in error.what
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("rate", "expected"), [(90, "pass"), (115, "unknown")])
 def test_a_queue_that_still_grows_is_an_overload_although_all_answers_are_in_time(simulate, rate, expected):
     """At 115 per second, the queue is about 150 long after 10 s, which takes 1.5 s."""

@@ -33,6 +33,7 @@ def make_experiment(service, fault="", timeout="30s"):
     """
 
 
+@pytest.mark.thorough
 def test_a_proxy_for_lin_kv_is_linearizable(on_processes):
     """A pass needs a cas that succeeds. On a busy machine most meet a newer value, so the run sends about 40."""
     run = on_processes(make_experiment("lin-kv"), overrides=["duration=2s"])
@@ -44,6 +45,7 @@ def test_a_proxy_for_seq_kv_has_stale_reads(on_processes):
     assert (run.verdict, run.violated) == ("fail", {"linearizable"})
 
 
+@pytest.mark.thorough
 def test_a_fault_may_be_aimed_between_a_node_and_a_service(on_processes):
     fault = """
         [[faults]]

@@ -46,6 +46,7 @@ def problem_report(run):
     return "\n".join(tables.problem_lines(read_run(run.finished.folder)))
 
 
+@pytest.mark.thorough
 def test_a_correct_node_has_no_problems(run_nodes):
     run = run_nodes("correct")
     assert (run.verdict, problem_counts(run), problem_report(run)) == ("pass", {}, "")
@@ -54,6 +55,7 @@ def test_a_correct_node_has_no_problems(run_nodes):
 # Wrong output.
 
 
+@pytest.mark.thorough
 def test_malformed_lines_are_counted_and_skipped(run_nodes):
     run = run_nodes("malformed", "n2")
     assert problem_counts(run) == {"n2": {"malformed-line": len(MALFORMED_LINES)}}
@@ -79,6 +81,7 @@ def test_an_overlong_line_is_counted_once_and_skipped(run_nodes):
     assert run.verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_an_unknown_destination_is_reported(run_nodes):
     run = run_nodes("unknown-dest", "n1")
     assert problem_counts(run) == {"n1": {"unknown-destination": 1}}
@@ -87,6 +90,7 @@ def test_an_unknown_destination_is_reported(run_nodes):
     assert run.verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_an_unknown_source_is_reported(run_nodes):
     run = run_nodes("unknown-src", "n2")
     assert problem_counts(run)["n2"] == {"unknown-source": 1}
@@ -100,6 +104,7 @@ def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
     assert {"ok", "fail"} == set(run.outcomes("echo"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("behaviour", "why"),
     [("answer-nothing", "an echo_ok without `echo`"), ("answer-wrong-type", "the answer to echo is not a thanks")],
@@ -110,6 +115,7 @@ def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, behavi
     assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed answer: {why}.")
 
 
+@pytest.mark.thorough
 def test_a_wrong_answer_fails(run_nodes):
     run = run_nodes("wrong", "n2")
     assert (run.verdict, run.violated) == ("fail", {"echo"})
@@ -118,6 +124,7 @@ def test_a_wrong_answer_fails(run_nodes):
 # Exits and hangs.
 
 
+@pytest.mark.thorough
 def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     run = run_nodes("die", "n2")
     assert run.verdict == "fail"
@@ -129,6 +136,7 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 
+@pytest.mark.thorough
 def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     run = run_nodes("hang", "n2", duration="1500ms")
     assert run.outcomes("echo").count("ok") > 5  # n1 kept serving.
@@ -170,6 +178,7 @@ def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
 # Failed starts.
 
 
+@pytest.mark.thorough
 def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
     with pytest.raises(RunError) as raised:
         run_nodes("die-at-init")
@@ -177,6 +186,7 @@ def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
     assert "n2: the disk is \\x1b[5mon fire" in str(raised.value)
 
 
+@pytest.mark.thorough
 def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2")
     assert problem_counts(run) == {"n2": {"died": 1}}
@@ -195,6 +205,7 @@ def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     assert "during the start with status 7" in run.why
 
 
+@pytest.mark.thorough
 def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     assert members.INIT_TIMEOUT_NS == 10 * NS_PER_S  # Maelstrom's.
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
@@ -206,12 +217,14 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     assert "no answer within 3 s" in problem_report(run)
 
 
+@pytest.mark.thorough
 def test_waiting_for_a_cpu_extends_the_init_timeout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", NS_PER_MS)  # No Python starts so fast.
     monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANG_TIMEOUT_S * NS_PER_S)
     assert run_nodes("correct").verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_the_start_error_quotes_a_log_line_on_stdout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     with pytest.raises(RunError) as raised:
@@ -228,6 +241,7 @@ restart_after = "100ms"
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("behaviour", "problems", "why"),
     [
@@ -270,6 +284,7 @@ def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
     assert run.outcomes("echo")[-1] == "ok"
 
 
+@pytest.mark.thorough
 def test_children_of_a_node_are_killed(run_nodes, monkeypatch):
     monkeypatch.setenv(MARK_VARIABLE, "left-by-a-node")
     run = run_nodes("leave-child")
@@ -279,6 +294,7 @@ def test_children_of_a_node_are_killed(run_nodes, monkeypatch):
     assert wait_for_leftovers("left-by-a-node", timeout_s=0) == []
 
 
+@pytest.mark.thorough
 def test_answers_with_a_wrong_in_reply_to_make_the_verdict_unknown(run_nodes):
     run = run_nodes("wrong-reply")
     count = sum(problems["never-asked"] for problems in problem_counts(run).values())

@@ -72,6 +72,7 @@ def test_a_signal_at_a_random_time_leaves_no_process(start_runner, signal_number
     assert wait_for_leftovers(mark) == []
 
 
+@pytest.mark.thorough
 def test_ctrl_c_cleans_up_before_the_runner_exits(start_runner):
     process, mark = start_runner()
     assert process.stdout.readline() == b"up\n"

@@ -1,11 +1,13 @@
 """Splitting a byte stream into lines of bounded length."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from chaosctl.runner.runtimes.lines import MAX_LINE_BYTES, LineSplitter
 
 
+@pytest.mark.thorough
 @given(st.lists(st.binary(max_size=20).map(lambda line: line.replace(b"\n", b""))), st.data())
 def test_chunk_boundaries_do_not_change_the_lines(expected, data):
     stream = b"".join(line + b"\n" for line in expected)

@@ -15,7 +15,7 @@ import time
 
 import pytest
 
-from tests.conftest import HANG_TIMEOUT_S, quick_first
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = pytest.mark.processes
 
@@ -84,6 +84,7 @@ def start_node():
         node.popen.communicate()
 
 
+@pytest.mark.thorough
 def test_node_runs_without_settings_and_emits_no_events(start_node):
     node = start_node()
     node.send(INIT)
@@ -94,12 +95,14 @@ def test_node_runs_without_settings_and_emits_no_events(start_node):
     assert not [body for body in node.unread_bodies if body["type"] == "event"]
 
 
+@pytest.mark.thorough
 def test_node_reads_several_lines_in_one_read(start_node):
     node = start_node()
     node.send(INIT, {"type": "unknown", "msg_id": 2}, {"type": "unknown", "msg_id": 3})
     assert [node.wait_for("error")["in_reply_to"] for _ in range(2)] == [2, 3]
 
 
+@pytest.mark.thorough
 def test_node_exits_when_stdin_closes(start_node):
     node = start_node()
     node.initialize()
@@ -107,6 +110,7 @@ def test_node_exits_when_stdin_closes(start_node):
     assert node.close() == (0, "", "")
 
 
+@pytest.mark.thorough
 def test_node_does_not_import_the_cli(start_node):
     node = start_node(python_options=("-X", "importtime"))
     node.initialize()
@@ -117,6 +121,7 @@ def test_node_does_not_import_the_cli(start_node):
         assert f" {package}\n" not in imported
 
 
+@pytest.mark.thorough
 def test_synced_state_survives_a_kill(start_node, tmp_path):
     settings = {"pattern": "paxos", "directory": str(tmp_path)}
     node = start_node(**settings, incarnation=0)
@@ -145,17 +150,15 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
     assert "acceptor.reply.promise:pre#1" in stderr
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "settings", "message"),
-    quick_first(
-        1,
-        [
-            ("paxoss", {}, 'unknown pattern "paxoss"'),
-            ("paxos", {"broken": "nothing"}, 'no broken variant "nothing"'),
-            ("paxos", {"incarnation": "first"}, "CHAOSCTL_NODE"),
-            ("paxos", {"options": {"retyr": 1}}, "retyr"),
-        ],
-    ),
+    [
+        ("paxoss", {}, 'unknown pattern "paxoss"'),
+        ("paxos", {"broken": "nothing"}, 'no broken variant "nothing"'),
+        ("paxos", {"incarnation": "first"}, "CHAOSCTL_NODE"),
+        ("paxos", {"options": {"retyr": 1}}, "retyr"),
+    ],
 )
 def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, message):
     node = start_node(pattern, **settings)
@@ -166,6 +169,7 @@ def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, m
     assert "Traceback" not in stderr
 
 
+@pytest.mark.thorough
 def test_node_blocks_on_unread_output_and_loses_no_line(start_node):
     node = start_node()
     node.initialize()

@@ -125,6 +125,7 @@ def run(tmp_path, monkeypatch):
     return run_scenario
 
 
+@pytest.mark.thorough
 def test_input_and_output_keep_their_order(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")
@@ -153,6 +154,7 @@ def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_exit_status_is_reported_after_all_output(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "seq 1 9000; exit 3")
@@ -164,6 +166,7 @@ def test_exit_status_is_reported_after_all_output(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_kill_loses_no_output(run, tmp_path):
     (tmp_path / "lines").write_bytes(b"0123456789\n" * MANY_LINES)  # Less than a pipe holds: written by one call.
 
@@ -202,6 +205,7 @@ def test_children_are_killed_when_their_node_exits(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_daemonized_child_neither_delays_the_exit_nor_survives_the_run(run):
     async def scenario(cluster):
         daemon = "subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(1000)'], start_new_session=True)"
@@ -247,6 +251,7 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pauses_only_children", [False, True])
 def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, pauses_only_children):
     """PostgreSQL's first process accepts connections. If it went on, a paused server would serve new clients."""
@@ -276,6 +281,7 @@ def test_the_inbox_is_limited_to_64_mib(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_user_modules_do_not_shadow_the_standard_library(run):
     Path("selectors.py").write_text("raise SystemExit('the wrong module')")
 
@@ -286,6 +292,7 @@ def test_user_modules_do_not_shadow_the_standard_library(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_unread_lines_of_a_killed_node_are_counted(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "read line; read line; echo ready; sleep 1000")
@@ -300,6 +307,7 @@ def test_unread_lines_of_a_killed_node_are_counted(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_an_overlong_line_is_reported_and_skipped(run):
     async def scenario(cluster):
         cluster.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
@@ -310,6 +318,7 @@ def test_an_overlong_line_is_reported_and_skipped(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_an_unfinished_line_is_reported_on_exit(run):
     async def scenario(cluster):
         cluster.start("n1", "printf", "whole\\nhalf")
@@ -320,6 +329,7 @@ def test_an_unfinished_line_is_reported_on_exit(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_flooding_node_does_not_starve_another(run):
     async def scenario(cluster):
         cluster.start("n1", "yes", '{"src":"n1","dest":"n2","body":{"type":"flood"}}')
@@ -331,6 +341,7 @@ def test_a_flooding_node_does_not_starve_another(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("line", ["x", "request 17 " + "x" * 500], ids=["many lines", "many bytes"])
 def test_a_flood_on_stderr_is_thinned_and_hides_no_later_line(run, tmp_path, line):
     async def scenario(cluster):
@@ -347,6 +358,7 @@ def test_a_flood_on_stderr_is_thinned_and_hides_no_later_line(run, tmp_path, lin
     assert b"lines were dropped" in log[-100:]
 
 
+@pytest.mark.thorough
 def test_each_line_on_stderr_has_its_time_across_restarts(run, tmp_path):
     bounds_ns = []
 
@@ -365,6 +377,7 @@ def test_each_line_on_stderr_has_its_time_across_restarts(run, tmp_path):
     assert bounds_ns[0] < first_ns < bounds_ns[1] < second_ns < bounds_ns[2]
 
 
+@pytest.mark.thorough
 def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path):
     Path("my_node.py").write_text("import os; print(os.getcwd()); print(os.environ['CHAOSCTL_NODE'])")
 
@@ -377,6 +390,7 @@ def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_wipe_deletes_the_data_of_one_node_only(run):
     async def scenario(cluster):
         for node in ("n1", "n2"):
@@ -398,6 +412,7 @@ def test_a_missing_program_is_a_run_error(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_missing_interpreter_exits_127_with_a_message(run, tmp_path):
     script = tmp_path / "script"
     script.write_text("#!/no/such/interpreter\n")
@@ -476,6 +491,7 @@ def test_exceptions_propagate_unwrapped(run):
         run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_built_in_node_answers_init_after_each_restart(run):
     async def scenario(cluster):
         for incarnation in range(3):
@@ -488,6 +504,7 @@ def test_a_built_in_node_answers_init_after_each_restart(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 @pytest.mark.linux
 def test_forked_nodes_share_no_descriptors(run):
     """An inherited descriptor would keep a pipe open, so its reader would never see EOF."""

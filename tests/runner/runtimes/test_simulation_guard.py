@@ -113,6 +113,7 @@ def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None
         simulate(start_one_node, program_of(spin))
 
 
+@pytest.mark.thorough
 def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.03)
     monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.005)
@@ -166,6 +167,7 @@ def test_patches_are_removed_after_overlapping_simulations() -> None:
     assert time.monotonic is real_monotonic
 
 
+@pytest.mark.thorough
 def test_ctrl_c_interrupts_an_endless_simulation() -> None:
     program = """
 import os, signal, sys, threading

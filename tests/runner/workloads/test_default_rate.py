@@ -11,7 +11,6 @@ from chaosctl.patterns import PATTERNS
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink.reduction import Reduction
 from chaosctl.search.swarm import offers_of
-from tests.conftest import quick_first
 
 PATTERN = 'system.pattern = "single"\n'
 NODE = 'duration = "1s"\nsystem.command = ["node"]\nworkload.kind = "echo"\n'
@@ -51,13 +50,15 @@ def test_searches_may_change_the_default_rate():
     assert Reduction(experiment, lambda _: True).smallest.workload.rate == 100
 
 
-@pytest.mark.parametrize("pattern", quick_first(1, PATTERNS))
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", PATTERNS)
 def test_every_pattern_serves_the_default_rate(simulate, pattern):
     run = simulate(f'system.pattern = "{pattern}"\n', seed=1)
     assert run.verdict == "pass", run.why
     assert sum(call.due_ns < 3e9 for call in workload_calls(run.finished.recording)) == pytest.approx(300, abs=4)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "limit", "sign"),
     [
@@ -76,12 +77,14 @@ def test_overload_misses_a_threshold_only_at_a_rate_that_the_file_sets(simulate,
     assert simulate(text, 1, [*limit, "workload.rate=10"]).verdict == "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ['kind = "pause", target = "n1"', 'kind = "delay", amount = "100ms"'])
 def test_fault_that_slows_answers_is_no_overload(simulate, fault):
     run = simulate(PATTERN, 1, [f'faults=[{{ {fault}, at = "1500ms", duration = "1500ms" }}]', "grace=0s", THRESHOLD])
     assert run.verdict == "fail", run.why
 
 
+@pytest.mark.thorough
 def test_first_screen_names_the_default_rate(tmp_path):
     (tmp_path / "plain.toml").write_text(PATTERN)
     output = CliRunner().invoke(app, ["run", "--simulate", "plain.toml"]).output

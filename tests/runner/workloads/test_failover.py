@@ -27,6 +27,7 @@ CRASH = 'kind = "crash", target = "follower"'
 ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second of four.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("overrides", "expected"),
     [
@@ -57,6 +58,7 @@ def test_availability_during_a_fault(simulate, overrides, expected):
     assert run.metric("availability", phase="after") > 0.9
 
 
+@pytest.mark.thorough
 def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
     partition = 'kind = "partition", groups = [["n1", "n2"], ["rest"]]'
     run = simulate(RAFT, overrides=["system.nodes=5", faults(partition, 'kind = "crash", target = "n2"')])
@@ -66,6 +68,7 @@ def test_clients_of_a_crashed_node_stay_on_its_side(simulate):
     assert run.metric("availability", phase="faults", side="minority") == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     recording = simulate(RAFT, overrides=[faults(f'kind = "{kind}", target = "n2"')]).finished.recording
@@ -77,6 +80,7 @@ def test_no_write_is_sent_twice_and_clients_return(simulate, kind):
     assert max(call.due_ns for call in moved) < 5.2 * NS_PER_S
 
 
+@pytest.mark.thorough
 def test_a_paused_node_has_recent_requests_when_it_resumes(simulate):
     """Otherwise nothing would show that an old leader serves after its pause."""
     recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "n2"')]).finished.recording
@@ -90,6 +94,7 @@ FAR_CLIENTS = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "fault", ['kind = "partition", shape = "one-way"', 'kind = "loss", probability = 1.0', 'kind = "delay"']
 )
@@ -101,6 +106,7 @@ def test_clients_lose_one_timeout_to_a_dead_link_whatever_other_clients_see(simu
     assert run.metric("availability", phase="faults", region="far") == pytest.approx(3 / 4, abs=0.03)
 
 
+@pytest.mark.thorough
 def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     """All clients are beside n1, which stays down. n2 and n3 are silent until they resume at 4 s."""
     regions = 'network={ regions = { a = ["n1"], b = ["n2", "n3"] }, round_trips.a.b = "4ms" }'
@@ -112,11 +118,13 @@ def test_clients_find_a_node_that_recovers_while_no_other_works(simulate):
     assert all(call.is_in_time for call in late)
 
 
+@pytest.mark.thorough
 def test_no_probes_add_to_the_load_while_no_node_works(simulate):
     recording = simulate(RAFT, overrides=[faults('kind = "pause", target = "all"')]).finished.recording
     assert not [call for call in calls_of(recording) if call.invoked.probe and 2.5 < call.due_ns / NS_PER_S < 5]
 
 
+@pytest.mark.thorough
 def test_probes_take_no_client_from_the_load(simulate):
     few_clients = ["workload.clients=3", "workload.max_clients=3", "workload.rate=15"]
     run = simulate(RAFT, overrides=[*few_clients, faults('kind = "pause", target = "follower"')])
@@ -151,11 +159,13 @@ expect = { checks = ["read-your-writes"] }
 """
 
 
+@pytest.mark.thorough
 def test_a_client_that_fails_over_begins_a_new_session(simulate):
     run = simulate(SLOW_REPLICATION, seed=1)
     assert run.finished.verdict.checks["read-your-writes"].result == "pass"
 
 
+@pytest.mark.thorough
 def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
     """Until the next election, the other nodes refuse. A request that then went to the old leader would time out."""
     election = ["system.pattern=raft-election", faults('kind = "crash", target = "leader"')]
@@ -165,6 +175,7 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
     assert not any(call.has_timed_out for call in moved)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "words"), [([], "clients that fail over"), (["--set", PINNED], "pinned clients")]
 )

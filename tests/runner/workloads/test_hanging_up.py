@@ -46,6 +46,7 @@ def successes_soon_after_the_restart(run):
     return [row for row in rows if row.type == "ok" and RESTART_NS < row.time < RESTART_NS + SOON_NS]
 
 
+@pytest.mark.thorough
 def test_clients_that_hang_up_ask_a_node_as_soon_as_it_is_back(simulate):
     run = simulate(EXPERIMENT)
     assert run.verdict == "pass"
@@ -69,6 +70,7 @@ SEEDS = range(5)
 """Several runs, because a single crash may find no write under way."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("overrides", "expected"),
     [

@@ -67,6 +67,7 @@ def test_only_poisson_arrivals_have_a_variance_equal_to_their_mean(arrivals, dis
     assert variance(counts) / mean(counts) == pytest.approx(dispersion, abs=0.07)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("arrivals", "same_share"), [("even", 0), ("poisson", 1 / 3)])
 def test_only_poisson_users_choose_their_nodes_independently(simulate, arrivals, same_share):
     run = simulate(SINGLE + f'workload = {{ rate = 150, arrivals = "{arrivals}" }}', overrides=["system.nodes=3"])
@@ -96,6 +97,7 @@ def test_only_reads_are_retried_after_a_pause_that_doubles(simulate):
     assert delays_ms & {150, 350, 650} == {150, 350}
 
 
+@pytest.mark.thorough
 def test_retries_change_neither_availability_nor_the_length_of_an_outage(simulate):
     experiment = SINGLE + 'workload = { rate = 50, timeout = "200ms" }' + PAUSE
     without = simulate(experiment)

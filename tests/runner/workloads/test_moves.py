@@ -75,6 +75,7 @@ def test_the_script_of_a_run_sends_a_moved_operation_where_it_was_served(simulat
     assert Counter(step.node for step in steps) == {"n1": pytest.approx(120, abs=1)}
 
 
+@pytest.mark.thorough
 def test_the_report_counts_refusals_by_node(program, tmp_path):
     """Of 132 operations, 44 begin at each node. Those of n2 go on to n3, and then all go to n1."""
     (tmp_path / "keeper.toml").write_text(KEEPER)
@@ -106,6 +107,7 @@ def test_a_probe_reads_the_key_after_a_refused_cas(simulate):
     assert run.finished.verdict.checks["progress"].result == "pass", run.why
 
 
+@pytest.mark.thorough
 def test_a_start_that_operations_outlast_by_moving_does_not_lower_the_throughput(simulate):
     """The leader needs 2 ms for each task. While it is elected, each operation visits many of the 34 nodes."""
     run = simulate("leader-workers/bottleneck", overrides=["system.nodes=34"])

@@ -3,6 +3,8 @@
 import re
 from random import Random
 
+import pytest
+
 from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.reports.searches.compare_answer import sentences
 from chaosctl.reports.searches.compare_text import render, render_markdown
@@ -58,6 +60,7 @@ def test_too_few_seeds_are_named_with_a_number_that_suffices():
     assert sentences(contention(seeds=int(re.search(r"--seeds (\d+)", sentence)[1])))[0].startswith(ANSWER)
 
 
+@pytest.mark.thorough
 def test_equal_systems_show_no_difference():
     """Ten variants make 45 tests. If each had a level of 5 %, about half of the comparisons would claim something."""
     random = Random(1)

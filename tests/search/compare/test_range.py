@@ -187,6 +187,7 @@ def test_the_border_of_a_threshold_is_where_arithmetic_puts_it():
     assert "latency-p50 was 5" in CliRunner().invoke(app, command).stdout
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("simulated")
 def test_each_value_has_the_timers_of_run_and_a_border_at_their_step_is_reported():
     goal = GOAL.replace("50ms", "20ms")  # At a round trip of 20 ms, the defaults double.

@@ -21,6 +21,7 @@ def test_each_job_has_one_result():
     assert sorted(results) == [(job, job * job) for job in range(500)]
 
 
+@pytest.mark.thorough
 def test_crashing_jobs_are_identified():
     results = list(Pool(jobs.square_or_crash, workers=2).run(range(200)))
     assert len(results) == 200
@@ -29,6 +30,7 @@ def test_crashing_jobs_are_identified():
     assert all(result == job * job for job, result in results if not isinstance(result, JobFailure))
 
 
+@pytest.mark.thorough
 def test_pool_ends_if_every_job_crashes():
     results = list(Pool(jobs.kill_worker, workers=2).run(range(5)))
     assert sorted((job, result.reason) for job, result in results) == [
@@ -75,6 +77,7 @@ def test_close_does_not_wait_for_running_jobs():
     finished_jobs.close()
 
 
+@pytest.mark.thorough
 def test_environment_sets_the_hash_seed():
     hashes = set()
     for seed in ("1", "2"):
@@ -95,6 +98,7 @@ def test_workers_are_preloaded():
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
 
 
+@pytest.mark.thorough
 @pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_time_limit_stops_a_hanging_job():
     results = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))

@@ -51,10 +51,12 @@ def plan_that_fails_at(request):
     """)
 
 
+@pytest.mark.thorough
 def test_failure_that_needs_only_the_final_reads_gets_no_closed_loop():
     assert not shrink(plan_that_fails_at(request=1).experiment, 1, Budget()).experiment.is_closed_loop
 
 
+@pytest.mark.thorough
 def test_operations_of_the_grace_period_become_a_script():
     result = shrink(plan_that_fails_at(request=5).experiment, 1, Budget())
     assert len(result.experiment.workload.script) == 8  # The fifth request of each node is its final read.
@@ -77,6 +79,7 @@ class Lag(LinkFault):
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "stays"),
     [

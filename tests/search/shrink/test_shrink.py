@@ -122,6 +122,7 @@ def test_budget_stops_shrinking() -> None:
     assert len(result.experiment.faults) < 4
 
 
+@pytest.mark.thorough
 def test_a_run_that_does_not_fail_is_not_shrunk() -> None:
     with pytest.raises(BadInput, match="no check fails in simulation"):
         shrink(load_planted("system.nodes=3", "duration=50ms", "faults=[]"), 1, Budget())

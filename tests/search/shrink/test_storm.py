@@ -81,6 +81,7 @@ def diagram_of(file):
     return re.search(r"\nsequence(.*)Left out", output_of("report storm"), re.DOTALL)[1]
 
 
+@pytest.mark.thorough
 def test_each_fault_that_is_left_is_shown():
     faults, evidence = output_of("shrink storm.toml --seed 1 --limit 30").split("are left:")[1].split("evidence:")
     assert re.findall(r'kind = "(\w+)"', faults) == ["crash"] * 6

@@ -181,6 +181,7 @@ def test_bounds_within_which_nothing_was_compared_are_not_offered():
     assert result_once(search, lambda: search.finished)["table"] == ""
 
 
+@pytest.mark.thorough
 def test_named_bounds_do_not_pass_if_the_time_ends_during_their_random_runs():
     write_toy(work("draw = self.random.random()\nawait self.sleep(1)\nassert not 0.9 < draw < 0.95"))
     search = search_of('system = { pattern = "toy.py", nodes = 2 }\nverify.timers = 1')
@@ -238,6 +239,7 @@ def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, 
     assert ("Its reason." in json.dumps(result["swarm"])) == (seed_verdict != "pass")
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     Path("ids.toml").write_text(ids_file("wraps"))
@@ -254,6 +256,7 @@ def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     assert f"../{run.name}/report.html" in Path("results/ids/verify/verify.html").read_text()
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_one_worker_finds_an_expected_violation_of_liveness(monkeypatch):
     monkeypatch.setattr("chaosctl.search.verify.HEAD_START_ROUNDS", 0)

@@ -26,6 +26,7 @@ def log():
     return Path("data/wal/1.log")
 
 
+@pytest.mark.thorough
 def test_a_flip_changes_one_bit_of_the_used_part(log):
     offsets = set()
     for seed in range(30):

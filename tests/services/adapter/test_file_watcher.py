@@ -88,6 +88,7 @@ def test_nth_counts_the_steps_that_match():
     assert sorted(os.listdir("data")) == ["1", "2", "old", "x"]
 
 
+@pytest.mark.thorough
 def test_made_up_names_neither_flood_the_runner_nor_hide_a_rare_step():
     reports = watch("[mkdir('data/' + urandom(3).hex().replace('1', 'x')) for _ in range(500)]; unlink('data/old')")
     assert len(reports) < 50

@@ -109,6 +109,7 @@ def server():
         yield listener
 
 
+@pytest.mark.thorough
 @needs_filter
 @pytest.mark.parametrize(
     ("moment", "host"),

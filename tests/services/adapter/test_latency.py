@@ -100,6 +100,7 @@ def test_the_time_of_the_server_counts_and_the_history_keeps_the_outer_times(run
         assert SERVER_MS * NS_PER_MS <= call.latency_ns < call.completed.time - call.due_ns
 
 
+@pytest.mark.thorough
 def test_the_wait_behind_earlier_requests_counts(run_writes):
     calls = run_writes("workload.clients=1", "workload.max_clients=1")
     for position, call in enumerate(calls, start=1):
@@ -113,6 +114,7 @@ def test_the_wait_for_a_connection_of_the_adapter_counts(run_writes, tmp_path):
     assert last.due_ns + last.latency_ns >= first.due_ns + (3 * SERVER_MS - MAX_OVERHEAD_MS) * NS_PER_MS
 
 
+@pytest.mark.thorough
 def test_a_delay_on_the_links_of_clients_counts(run_writes):
     delay_ms = 50
     delay = f'{{ kind = "delay", amount = "{delay_ms}ms", match = {{ message = "write" }}, at = "0s" }}'

@@ -61,6 +61,7 @@ def error(mode, duration="800ms"):
 # Disk errors.
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @needs_filter
 @pytest.mark.parametrize(
@@ -77,6 +78,7 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
     assert outcome(plan(behaviour, error("full"), nodes=1, keys="stepwise = true")).startswith(expected)
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @needs_filter
 @pytest.mark.parametrize(
@@ -118,6 +120,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 # Damaged files.
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),

@@ -74,6 +74,7 @@ environment.NODE = "{{name}}"
 LEADER = 'leader = { get = "/", success = "n1" }'
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("start", "arguments"),
     [
@@ -101,10 +102,12 @@ while os.path.exists(f"/proc/{daemon}"):
 """Patroni waits in this way for PostgreSQL when it steps down."""
 
 
+@pytest.mark.thorough
 def test_a_daemon_that_has_ended_leaves_no_zombie(run):
     assert run(LEADER, prologue=STOP_A_DAEMON).verdict.verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_a_program_keeps_its_exit_status_while_orphans_end(run):
     with pytest.raises(RunError, match="exit status 7"):
         run(LEADER, prologue=f"{STOP_A_DAEMON}os._exit(7)")
@@ -118,12 +121,14 @@ operations.cas = {{ put = "/kv/{{key}}", body = {{ old = "{old}", value = "{{to|
 """
 
 
+@pytest.mark.thorough
 def test_a_store_of_texts_passes(run):
     finished = run(operations())
     assert finished.verdict.checks["linearizable"].result == "pass"
     assert {row.f for row in finished.recording.operations if row.type == "ok"} == {"read", "write", "cas"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "operation", "field", "advice"),
     [(operations(value="{value}"), "write", "value", "value"), (operations(old="{from}"), "cas", "old", "from")],

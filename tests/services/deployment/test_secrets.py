@@ -58,6 +58,7 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 """.replace("PYTHON", sys.executable)
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @patch.dict(os.environ)  # Loading stores the secrets there.
 def test_secrets_reach_the_service_but_not_the_results(tmp_path):

@@ -59,6 +59,7 @@ def drawn_faults(text, *overrides):
     return [fault for experiment in drawn_experiments(text, *overrides) for fault in experiment.faults]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "overrides"),
     [
@@ -90,6 +91,7 @@ def restarts_several(fault):
     return isinstance(fault, Crash) and (fault.target == "all" or len(target_names(fault.target)) > 1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "promise", "is_forbidden"),
     [
@@ -105,17 +107,20 @@ def test_a_promise_leaves_out_faults_that_are_drawn_without_it(text, promise, is
     assert not any(map(is_forbidden, drawn_faults(text, f"expect.promise={promise}")))
 
 
+@pytest.mark.thorough
 def test_every_node_is_isolated_while_others_restart():
     steps = [list(step) for _, step in groupby(drawn_faults(STORE), key=lambda fault: fault.at)]
     pairs = [step for step in steps if len(step) == 2 and isinstance(step[0], Partition) and step[0].groups]
     assert {cut.groups[0][0] for cut, _crash in pairs} == {"n1", "n2", "n3"}
 
 
+@pytest.mark.thorough
 def test_steps_of_the_default_plan_hit_other_nodes_too():
     held = {fault.source for fault in drawn_faults(STORE) if isinstance(fault, Delay) and not fault.amount}
     assert held - {"n1"}
 
 
+@pytest.mark.thorough
 def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
     actions = 'actions = { compact = { post = "/compact" }, wipe = { post = "/wipe", leave_out = true } }'
     drawn = [fault for fault in drawn_faults(STORE + actions) if isinstance(fault, Operator)]
@@ -123,6 +128,7 @@ def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
     assert len({fault.target for fault in drawn}) > 1
 
 
+@pytest.mark.thorough
 def test_replicas_get_faults_between_them_unless_their_service_is_left_out():
     faults = drawn_faults(APPLICATION)
     links = [fault for fault in faults if isinstance(fault, Partition) and fault.shape == "link"]
@@ -130,6 +136,7 @@ def test_replicas_get_faults_between_them_unless_their_service_is_left_out():
     assert not [fault for fault in faults if "mail" in str(fault.target) or "mail" in fault.name]
 
 
+@pytest.mark.thorough
 def test_own_faults_give_way_to_the_defaults_of_steps_and_only_a_promise_stays_a_threshold():
     (experiment,) = drawn_experiments(OWN_FAULTS, seeds=[0])
     assert "leader-replaced" in experiment.expect.checks
@@ -137,6 +144,7 @@ def test_own_faults_give_way_to_the_defaults_of_steps_and_only_a_promise_stays_a
     assert [threshold.metric for threshold in experiment.expect.thresholds] == ["dual-leader-time"]
 
 
+@pytest.mark.thorough
 def test_a_duration_that_stretches_the_default_plan_stretches_the_steps():
     def shortest_partition_s(*overrides):
         return min(fault.duration.low for fault in drawn_faults(STORE, *overrides) if isinstance(fault, Partition))
@@ -144,6 +152,7 @@ def test_a_duration_that_stretches_the_default_plan_stretches_the_steps():
     assert shortest_partition_s("duration=10m") > 5 * shortest_partition_s()
 
 
+@pytest.mark.thorough
 def test_a_stalled_leader_and_a_missed_election_are_drawn():
     names = {fault.name.rpartition("-")[0] for fault in drawn_faults(ELECTION)}
     assert {"stall-leader-disk", "miss-election", "crash-next-leader"} <= names

@@ -46,6 +46,7 @@ def with_stalled_disk(script):
     return subprocess.check_output([sys.executable, "-c", STALLED_DISK + script], text=True, timeout=100)
 
 
+@pytest.mark.thorough
 def test_only_syncs_wait_and_for_their_delay_or_until_the_repair():
     with_stalled_disk(f"""
 assert start("pwrite(file, b'b', 0); write(pipe()[1], b'b'); write(open(devnull, O_RDWR | O_SYNC), b'b')").wait() == 0
@@ -120,6 +121,7 @@ def report_of(*overrides):
     return result.output or str(result.exception)
 
 
+@pytest.mark.thorough
 def test_a_program_that_never_syncs_does_not_pass():
     assert "UNKNOWN" in report_of()
     assert "saw no sync" in Path("results/disk/latest/verdict.json").read_text()

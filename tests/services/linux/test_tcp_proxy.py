@@ -174,6 +174,7 @@ async def converse(cluster, address, random):
     return seen
 
 
+@pytest.mark.thorough
 async def test_the_proxy_is_transparent_without_faults():
     async with proxied_cluster() as cluster:
         for seed in range(CONVERSATIONS):
@@ -182,6 +183,7 @@ async def test_the_proxy_is_transparent_without_faults():
             assert proxied == direct, seed
 
 
+@pytest.mark.thorough
 async def test_a_receiver_that_does_not_read_blocks_no_sender_and_then_gets_all_in_order():
     data = Random(1).randbytes(7_000_000)  # More than its socket takes.
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
@@ -321,6 +323,7 @@ async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power,
         assert await receive(server) == expected
 
 
+@pytest.mark.thorough
 async def test_a_private_network_is_unreachable_from_outside():
     if refused := why_namespaces_are_forbidden():
         pytest.skip(refused)

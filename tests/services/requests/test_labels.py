@@ -111,6 +111,7 @@ def misspelt_run(tmp_path_factory):
         return Run(folder, MISSPELT_AND_COUNTED_FAULTS, *overrides), port
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("fault", "orders"), [("request", 1), ("answer", 2)])
 def test_a_client_repeats_its_request_after_a_reset(aimed_run, fault, orders):
     hit = aimed_run.hit_by(fault)

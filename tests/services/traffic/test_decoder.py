@@ -145,6 +145,7 @@ def damage_turn(turn: Turn, offset: int, damage: bytes) -> Turn:
     return Turn(turn.from_client, turn.data[:offset] + damage + turn.data[end:])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("examples", [60, pytest.param(5000, marks=pytest.mark.conformance)])
 def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) -> None:
     @settings(max_examples=examples, deadline=None)

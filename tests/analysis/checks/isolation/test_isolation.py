@@ -185,6 +185,7 @@ def test_the_shortest_cycle_is_reported() -> None:
     assert len(cycle.steps) == 2
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool) -> None:

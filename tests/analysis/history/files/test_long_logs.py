@@ -69,6 +69,7 @@ def test_a_repetitive_message_is_not_taken_for_a_bomb(recorder, tmp_path):
     assert read_message_ids(tmp_path) == [1]
 
 
+@pytest.mark.thorough
 def test_many_events_keep_their_order_in_little_memory(recorder):
     rows = []
     for number in range(2 * ROWS_PER_BLOCK + 100):  # Two compressed blocks, and a part of a third.

@@ -79,6 +79,7 @@ def test_a_truncated_line_marks_the_run_incomplete(run):
     assert recording.notes == ["history.jsonl is cut off or damaged."]
 
 
+@pytest.mark.thorough
 def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
     path = run / "history.jsonl"
     content = path.read_bytes()

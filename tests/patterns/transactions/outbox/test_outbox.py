@@ -11,20 +11,22 @@ from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage, Outbox
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 from chaosctl.search.schedules import FaultSite, PlacedFault
 from chaosctl.search.seed_job import SeedJob, run_seed
-from tests.conftest import quick_first, text_of
+from tests.conftest import text_of
 
 # Seeds with which each situation occurs.
 SEEDS_WITH_AMBIGUOUS_AMOUNT = [0, 8]
 SEEDS_WITH_CONCURRENT_DAMAGE = [12, 14, 17]
 
 
-@pytest.mark.parametrize("seed", quick_first(1, SEEDS_WITH_AMBIGUOUS_AMOUNT))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", SEEDS_WITH_AMBIGUOUS_AMOUNT)
 def test_wrong_amount_is_not_classified_as_a_duplicate(seed, simulate):
     run = simulate("outbox/reconciliation", seed)
     assert run.verdict == "pass", run.why
 
 
-@pytest.mark.parametrize("seed", quick_first(1, SEEDS_WITH_CONCURRENT_DAMAGE))
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", SEEDS_WITH_CONCURRENT_DAMAGE)
 def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
     run = simulate("outbox/reconciler-crash", seed)
     assert run.verdict == "pass", run.why
@@ -38,6 +40,7 @@ def test_more_damage_commands_than_rows_are_harmless():
     assert outcome.verdict == "pass", outcome.why
 
 
+@pytest.mark.thorough
 def test_clock_set_back_delays_no_message(simulate):
     faults = """faults=[
         { kind = "clock", target = "n1", offset = "20s", at = "500ms", duration = "500ms" },
@@ -47,6 +50,7 @@ def test_clock_set_back_delays_no_message(simulate):
     assert run.verdict == "pass", run.why
 
 
+@pytest.mark.thorough
 def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
     faults = """faults=[{ kind = "operator", command = "damage", arguments = { kind = "missing-source" }, target = "n1",
         at = "1500ms", every = "50ms", count = 12 }]"""
