@@ -6,7 +6,7 @@ LOCK := requirements-dev.txt
 INSTALL := $(BIN)/pip install -qq --disable-pip-version-check --constraint $(LOCK)
 SEEDS := 2000
 # Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
-AT_ONCE := 4
+AT_ONCE := 3
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --timeout 300
 # A long target takes SHARD=3/12, and leaves out what has passed on the same code. PASSED= runs that again.

@@ -88,6 +88,7 @@ def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
     assert page.read_text("utf-8") == "Introduction\n"
 
 
+@pytest.mark.thorough
 def test_the_page_begins_with_ten_rows_of_its_table():
     summary, _, rest = PAGE.read_text("utf-8").partition("\n## ")
     rows = [

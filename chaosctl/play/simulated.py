@@ -115,7 +115,9 @@ class Simulated(Engine):
         while not self.is_over:
             moves, now_ns = self.game.moves, self.now_ns
             newest, lead_ns = self._newest, max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
-            if newest.moves is not moves or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
+            # A move first changes the list and then interrupts, so it may hit the very simulation that it needs.
+            is_stale = newest.moves is not moves or newest.status.interrupted
+            if is_stale or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
                 self._simulate(moves, now_ns, max([now_ns, *(move.time_ns for move in moves)]) + lead_ns)
                 next_forecast_s = 0.0
             elif self._wanted_remedy:

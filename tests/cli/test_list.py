@@ -42,6 +42,7 @@ def test_whole_catalogue_is_listed():
     assert {row["name"] for row in document["metrics"]} == set(names.dimensions_by_metric())
 
 
+@pytest.mark.thorough
 def test_each_check_is_listed_once_in_general_or_with_its_pattern_or_as_a_level():
     checks = list_entries("checks")
     levels = [level for check in checks for level in check.get("levels", ())]

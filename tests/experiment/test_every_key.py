@@ -496,6 +496,7 @@ def test_saved_file_keeps_a_key_whose_subject_has_another_default(file, setting)
     assert load(dump(experiment), catalogue()).network == experiment.network
 
 
+@pytest.mark.thorough
 def test_stall_that_no_node_could_start_proves_nothing(simulate):
     stall = 'kind = "stall", target = "leader", when.point = "store.reply.read_ok:pre", duration = "100ms"'
     result = simulate(PATTERN + f"faults = [{{ {stall} }}]")

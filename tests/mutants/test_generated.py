@@ -79,6 +79,7 @@ def test_mutants_differ_from_their_source_and_parse(all_mutants):
         ast.parse(mutated_source)
 
 
+@pytest.mark.thorough
 def test_list_of_equivalent_mutants_is_up_to_date(all_mutants):
     assert set(EQUIVALENT) <= {mutant.description for mutant in all_mutants}
 

@@ -115,6 +115,7 @@ def test_closing_the_terminal_saves_the_game(monkeypatch):
     assert Path("single-played.toml").exists()
 
 
+@pytest.mark.thorough
 def test_an_abandoned_game_ends_by_itself(monkeypatch):
     monkeypatch.setenv("BROWSER", "true")
     monkeypatch.setattr(server, "MAX_UNWATCHED_S", 0.2)

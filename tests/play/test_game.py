@@ -4,6 +4,7 @@ import random
 import re
 import shutil
 import threading
+import time
 import tomllib
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -176,6 +177,17 @@ def test_a_move_after_a_rewind_replaces_the_later_ones():
         ("crash-n1", False),
         ("slow-n3", False),
     ]
+
+
+@pytest.mark.thorough
+def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monkeypatch):
+    make_move = Game.make_move
+    monkeypatch.setattr(Game, "make_move", lambda *arguments: (make_move(*arguments), time.sleep(0.1))[0])
+    with simulating("raft") as engine:
+        go_to(engine, 30_000)
+        wait_for(lambda: engine.advance() or engine.rows.events[-1].time > 33 * NS_PER_S)
+        engine.move(Command("crash", ["n1"]))
+        go_to(engine, 30_100)
 
 
 def test_a_move_is_refused_until_a_client_was_served():

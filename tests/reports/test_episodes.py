@@ -56,6 +56,7 @@ def drawn(run):
     return [row.step.text for row in diagram_of(run).rows()]
 
 
+@pytest.mark.thorough
 def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     run = store(plan(), blaming_the_restart())
     tags, texts = zip(*entries(run), strict=True)

@@ -68,6 +68,7 @@ def with_faults(builder, **crash_keys):
     return builder.fault(4000, 4200, "crash", name="crash-all", targets=list(NODES), keys=crash_keys)
 
 
+@pytest.mark.thorough
 def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
     summary = summary_of(run)

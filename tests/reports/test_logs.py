@@ -116,6 +116,7 @@ def test_a_quote_spends_no_room_on_timestamps_and_colours(store, line, quote):
     assert quoted(logged(store, [(3000, "n1", line)])) == [quote]
 
 
+@pytest.mark.thorough
 def test_every_report_has_the_line_with_its_time_and_escapes_it(store):
     run = logged(store, [*ACCESS_LOG, (3000, "n2", "taking over <script>\x1b]0;``` [red]")])
     first_screen, everything = printed(screen.render, run), printed(full.render, run, show_all=True)

@@ -46,6 +46,7 @@ def test_clients_pay_the_round_trip_to_their_nearest_node(simulate):
     assert by_region(run, "throughput") == pytest.approx([10, 10, 10], abs=1)
 
 
+@pytest.mark.thorough
 def test_by_default_clients_are_beside_their_nodes(simulate):
     run = simulate(REGIONS, overrides=["workload.regions=[]"])
 
@@ -60,6 +61,7 @@ def test_nodes_pay_the_round_trip_between_their_regions(simulate):
     assert by_region(run, "latency-p50") == [2 + 80, 2, 150 + 80]
 
 
+@pytest.mark.thorough
 def test_a_link_rule_can_name_regions_and_overrides_their_round_trip(simulate):
     run = simulate(REGIONS, overrides=['network.links=[{ from = "asia", to = ["us"], latency = "100ms" }]'])
 
@@ -99,6 +101,7 @@ def test_clients_stay_on_the_side_of_their_region(simulate, fault, shares):
     assert by_region(run, "availability", "faults") == pytest.approx(shares, abs=0.2)
 
 
+@pytest.mark.thorough
 def test_an_isolated_region_keeps_its_nodes_together_and_counts_as_one_side(simulate):
     fault = with_fault('kind = "partition", shape = "isolate", target = "us"')
     run = simulate(REGIONS, overrides=['system.pattern="quorum-register"', 'workload.timeout="1s"', fault])
@@ -109,6 +112,7 @@ def test_an_isolated_region_keeps_its_nodes_together_and_counts_as_one_side(simu
     assert by_region(run, "downtime")[:2] == pytest.approx([0, 2], abs=0.3)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("ends", "latencies_ms"),
     [

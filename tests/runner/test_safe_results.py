@@ -117,6 +117,7 @@ def run_folder(simulated, tmp_path):
     return (tmp_path / "results/a/latest").resolve(strict=True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "system",
     [

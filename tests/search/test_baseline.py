@@ -62,6 +62,7 @@ def test_metric_is_worse_only_beyond_the_tolerance(metric, before, now, worse):
     assert change.is_worse is worse
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("tolerance", [None, 0.0])
 def test_regression_must_be_significant(tolerance):
     random = Random(2)
@@ -212,6 +213,7 @@ def chaosctl(saved, tmp_path):
     return invoke
 
 
+@pytest.mark.thorough
 def test_unchanged_code_is_not_worse(chaosctl):
 
     result = chaosctl("run", "--simulate", "--quiet", "--baseline")
@@ -334,6 +336,7 @@ def test_a_baseline_has_one_line_per_seed_and_metric(saved):
     assert len(json.loads(latency.partition(":")[2])) == SEED_COUNT
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("highlight", "exit_code"), quick_first(1, [("[]", 0), ('["messages-per-operation"]', 1)]))
 def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosctl, highlight, exit_code):
     changes = ("--set", "system.nodes=5", "--set", f"highlight={highlight}")

@@ -117,6 +117,7 @@ def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
     assert not run_seed(SeedJob(text, 1)).violated
 
 
+@pytest.mark.thorough
 def test_crash_may_lose_a_term_that_a_follower_has_only_seen(simulate):
     """n3 misses two terms, and crashes before it has saved the second. Isolated again, it stands for the first."""
     text = """

@@ -170,6 +170,7 @@ restart_after = "1s"
     assert 0.3 < waiting / len(crashes) < 0.7
 
 
+@pytest.mark.thorough
 def test_a_seed_draws_the_same_each_time():
     assert draw_experiment(load(MANY_FAULTS, catalogue()), 7) == draw_experiment(load(MANY_FAULTS, catalogue()), 7)
 

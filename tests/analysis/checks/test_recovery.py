@@ -5,7 +5,6 @@ The leader crashes 200 ms before the workload ends.
 
 import pytest
 
-
 LATE_LEADER_CRASH = """
 name = "late-crash"
 duration = "{duration}"

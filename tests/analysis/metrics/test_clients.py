@@ -77,6 +77,7 @@ def test_two_of_five_nodes_in_the_minority_leave_60_percent(simulate):
     assert [run.metric("availability", side=side) for side in ("majority", "minority")] == [1, 0]
 
 
+@pytest.mark.thorough
 def test_the_first_election_is_no_outage(simulate):
     run = simulate(experiment_text("", pattern="raft-election", nodes=3), overrides=["duration=1s"])
     assert "fail" in run.outcomes("who-leads")
@@ -108,6 +109,7 @@ def test_a_long_startup_counts_as_an_outage():
     assert run.value("availability") == 2 / 8  # The last 2 s of a workload of 8 s.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("clients", ["", ", clients = 5, max_clients = 5"])
 def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     """Half of the operations wait, evenly up to 2 s. So the slowest 5 % wait 1.8 s or more."""
@@ -122,6 +124,7 @@ def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
 
 
+@pytest.mark.thorough
 def test_unsent_operations_are_unavailable(simulate):
     run = simulate(experiment_text(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
     assert sum(call.error == "not-sent" for call in workload_calls(run.finished.recording)) > 150
@@ -144,12 +147,14 @@ def test_a_silent_node_gets_one_increment_at_a_time(simulate):
     assert run.metric("availability") == about(0.5)
 
 
+@pytest.mark.thorough
 def test_closed_loop_weights_a_hang_by_its_duration(simulate):
     run = simulate(experiment_text(CRASH, 'clients = 2, timeout = "100ms"'), overrides=[SLOW_NETWORK])
     assert run.metric("availability") == about(0.5, tolerance=0.03)
     assert run.metric("downtime") == about(2, tolerance=0.2)
 
 
+@pytest.mark.thorough
 def test_closed_loop_weights_a_slow_answer_by_its_duration(simulate):
     run = simulate(experiment_text(PAUSE, 'clients = 2, timeout = "3s"'), overrides=[SLOW_NETWORK])
     assert run.metric("latency-p95") == about(2000, tolerance=50)
@@ -171,6 +176,7 @@ def test_closed_loop_weights_refusals_by_their_duration():
     assert run.value("availability") == 0.9
 
 
+@pytest.mark.thorough
 def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     run = simulate(experiment_text("", "rate = 50, burst = 5, options = { keys = 1, cas = 0.5, reads = 0.2 }"))
     assert "fail" in run.outcomes("cas")

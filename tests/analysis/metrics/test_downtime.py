@@ -137,6 +137,7 @@ def test_no_rate_proves_a_downtime_of_zero():
     assert [judged(run, max=limit).result for limit in (0, 0.01, 0.1)] == ["unknown", "unknown", "pass"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("is_adaptive", "overall_s"), [(True, 0.5), (False, 2)])
 def test_each_fault_has_a_value_and_our_own_stop_of_a_majority_stands_apart(is_adaptive, overall_s):
     run = modelled(lambda at_ms, *_: 1000 <= at_ms < 1500 or 3000 <= at_ms < 5000)

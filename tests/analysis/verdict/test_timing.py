@@ -144,6 +144,7 @@ def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(p
     assert not failed_checks(verdict)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "raft-election"))
 def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
     """A fault pauses n1 until the end. The recording then blames the pause on the machine instead."""

@@ -42,6 +42,7 @@ def test_message_is_never_delivered_before_it_was_sent(now: int, loss: float, du
     assert all(time >= now for time in Link(LATENCY, loss, duplicate).arrival_times(now, Random(seed)))
 
 
+@pytest.mark.thorough
 @given(times_ns, probabilities, seeds)
 def test_link_that_loses_everything_delivers_nothing(now: int, duplicate: float, seed: int) -> None:
     assert Link(LATENCY, loss=1.0, duplicate=duplicate).arrival_times(now, Random(seed)) == []
@@ -52,6 +53,7 @@ def test_link_that_doubles_everything_delivers_twice(now: int, seed: int) -> Non
     assert len(Link(LATENCY, duplicate=1.0).arrival_times(now, Random(seed))) == 2
 
 
+@pytest.mark.thorough
 @given(times_ns, probabilities, probabilities, seeds)
 def test_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: float, seed: int) -> None:
     link = Link(LATENCY, loss, duplicate)

@@ -270,6 +270,7 @@ def test_election_of_five_with_one_crashed_takes_four_requests_and_three_votes(s
     assert run.outcomes("who-leads") == ["ok"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("options", "per_voter"), [("pre_vote = true", 4), ("pre_vote = false", 2)])
 def test_uncontested_election_message_count(options, per_voter, simulate):
     run = simulate(

@@ -171,6 +171,7 @@ def test_token_count_matches_the_paper(nodes, tokens, simulate):
     assert circuits.count(1) == 5  # The announcement takes N messages. Later circuits are heartbeats.
 
 
+@pytest.mark.thorough
 def test_mean_token_count_is_n_times_harmonic_n(simulate):
     counts = []
     for others in permutations(["n1", "n2", "n3"]):  # Rotations of a ring are equivalent.

@@ -46,6 +46,7 @@ def reachable_states(draw, kind):
 every_kind = pytest.mark.parametrize("kind", [Latest, Siblings, Elements, Counter])
 
 
+@pytest.mark.thorough
 @every_kind
 @settings(max_examples=40)
 @given(data=st.data())

@@ -4,6 +4,7 @@ An annotation is a line `::LEVEL file=...,line=...,title=...::MESSAGE`. Its line
 expected names and numbers come from `failed_run` in samples.py.
 """
 
+import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
@@ -54,6 +55,7 @@ def test_expected_verdict_has_no_annotations(store):
     assert list(github.run_annotations(run, "x.toml", EXPERIMENT)) == []
 
 
+@pytest.mark.thorough
 def test_a_run_in_a_workflow_leaves_annotations_and_a_summary(tmp_path, monkeypatch):
     file = tmp_path / "slow.toml"
     file.write_text(MISSES_THRESHOLD)

@@ -96,6 +96,7 @@ network = { latency = "10ms" }
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(6))
 def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simulated, seed):
     run = simulated(f"seed = {seed}{PROPOSERS}")

@@ -243,6 +243,7 @@ faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("end", "words"), [("", "n1 restart (by chaosctl: duration is over)"), ('restart_after = "500ms", ', "n1 restart")]
 )

@@ -40,6 +40,7 @@ def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     assert "no fault starts" not in text
 
 
+@pytest.mark.thorough
 def test_page_names_the_ends_of_a_key_step(simulated):
     assert "n1 → n2, n3: prepare ballot 1.n1" in page.render(simulated("paxos/duel"))
 

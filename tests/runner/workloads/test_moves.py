@@ -63,6 +63,7 @@ def test_an_operation_does_not_cross_a_partition(simulate):
     assert run.metric("availability", phase="faults", side="minority") == 0
 
 
+@pytest.mark.thorough
 def test_clients_of_followers_return_to_a_leader_that_was_silent(simulate):
     pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s" }]'
     run = simulate(KEEPER, overrides=[pause, "duration=3s"])

@@ -82,6 +82,7 @@ def test_each_of_several_ranges_is_found_from_within(search):
     assert found.code == 0
 
 
+@pytest.mark.thorough
 def test_a_wide_range_has_a_log_scale_and_a_narrow_one_has_not(search):
     wide = search(passes_if(bool), "rate=1..10000")
     assert wide.tried == [1, 3, 10, 30, 100, 300, 1000, 3000, 10000]
@@ -206,6 +207,7 @@ RAFT = 'duration = "1s"\ngrace = "0s"\nsystem.pattern = "raft"\nworkload.rate = 
 MESSAGES = ("messages-per-operation", "all", [])
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("simulated")
 def test_one_millisecond_more_saves_no_messages_and_run_can_repeat_that():
     document = json.loads(compare("--vary", "network.latency=10ms,11ms", "--seeds", "1", "--json", text=RAFT).stdout)

@@ -66,6 +66,7 @@ def test_each_change_in_the_data_folder_is_a_step_and_nothing_else_is():
     assert [" ".join(report["step"][:3]).strip() for report in reports] == [step for _, step in calls if step]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("side", "files"), [("pre", ["old"]), ("post", ["new"])])
 def test_not_even_a_write_through_a_mapping_follows_the_point(side, files):
     code = "mapped = mmap.mmap(open('data/old', O_RDWR), 3); rename('data/old', 'data/new'); mapped[0] = 0"
@@ -76,6 +77,7 @@ def test_not_even_a_write_through_a_mapping_follows_the_point(side, files):
     assert Path("data", *files).read_text() == "abc"
 
 
+@pytest.mark.thorough
 def test_other_threads_overtake_the_call_that_is_held():
     writer = "threading.Thread(target=lambda: [(write(log, b'a'), time.sleep(0.001)) for _ in range(10**6)]).start()"
     code = f"log = open('data/log', O_CREAT | O_WRONLY); {writer}; unlink('data/old')"
@@ -83,6 +85,7 @@ def test_other_threads_overtake_the_call_that_is_held():
     assert (writes.partition(" (")[0], last) == ("write log", "unlink old")
 
 
+@pytest.mark.thorough
 def test_nth_counts_the_steps_that_match():
     watch("[mkdir(f'data/{name}') for name in ('1', 'x', '2', '3')]", "create #:post", "2")
     assert sorted(os.listdir("data")) == ["1", "2", "old", "x"]

@@ -176,6 +176,7 @@ def test_packets_exclude_what_needs_streams(override, message):
         load_file(SHOP, catalogue(), ["system.services.api.network=packets", override])
 
 
+@pytest.mark.thorough
 def test_a_missing_server_names_its_package(monkeypatch):
     monkeypatch.setattr("chaosctl.services.servers.system.find_program", lambda _name: "")
     with pytest.raises(BadInput, match=r"(apt-get|brew) install postgresql"):

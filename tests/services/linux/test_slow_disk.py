@@ -62,6 +62,7 @@ assert start("fsync(file); fsync(file)", 0.1).wait() == 0 and time.monotonic() -
 """)
 
 
+@pytest.mark.thorough
 def test_a_program_in_a_stalled_sync_can_be_paused_and_killed():
     with_stalled_disk("""
 program = start("import _thread, time; fork() and wait(); _thread.start_new_thread(time.sleep, (200,)); fsync(file)")
@@ -74,6 +75,7 @@ signal_tree(program.pid, signal.SIGKILL)
 """)
 
 
+@pytest.mark.thorough
 def test_a_stalled_sync_fails_when_its_holder_is_gone():
     script = "start('import atexit; atexit.register(mkdir, \"woke\"); fsync(file)'); effects.get(); os._exit(0)"
     with_stalled_disk(script)

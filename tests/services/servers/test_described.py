@@ -131,6 +131,7 @@ def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
         load_plan(library.find_experiment("etcd/partition"), seed=1, overrides=(), simulate=False)
 
 
+@pytest.mark.thorough
 def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path):
     server = tmp_path / "nats-server"
     server.write_text("#!/bin/sh\necho nats-server: v2.9.10")

@@ -41,6 +41,7 @@ def stream(tmp_path, monkeypatch):
             process.kill()
 
 
+@pytest.mark.thorough
 def test_a_single_server_leads_even_if_it_reports_a_cluster(stream, monkeypatch):
     async def as_in_nats_2_10(_name):
         return SimpleNamespace(cluster=SimpleNamespace(leader="n1", replicas=None))

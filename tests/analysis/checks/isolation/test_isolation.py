@@ -141,6 +141,7 @@ def test_an_invalid_history_is_unknown(text: str) -> None:
     assert check_level(text, "serializable").result == "unknown"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("seed", quick_first(1, range(6)))
 def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
@@ -206,6 +207,7 @@ def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool)
     assert min(verdict_counts["pass"], verdict_counts["fail"]) > 40
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("level", [level for level in SNAPSHOT if "snapshot" in level])
 def test_snapshot_isolation_agrees_with_brute_force(workload: str, level: str) -> None:
@@ -337,6 +339,7 @@ def _malformed_part(random: Random) -> object:
     return random.choice([single, triple])
 
 
+@pytest.mark.thorough
 def test_malformed_answers_do_not_crash_a_check() -> None:
     random = Random(1)
     for number in range(300):

@@ -38,6 +38,7 @@ def after_fault(at_ms, _node):
     return at_ms >= 2000
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_refusing_for_ever_fails_unless_nothing_is_left(workload):
     broken = history(workload, after_fault)

@@ -123,6 +123,7 @@ def test_malformed_ids_are_deduplicated_too(event_id):
     assert [seen_events.mark_seen(event_id), seen_events.mark_seen(event_id)] == [True, False]
 
 
+@pytest.mark.thorough
 def test_sparse_ids_take_bounded_memory():
     seen_events = SeenEvents()
     count = 3 * MAX_REMEMBERED_IDS
