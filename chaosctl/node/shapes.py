@@ -20,7 +20,10 @@ class Shape(msgspec.Struct, frozen=True):
 
 
 class Stored(Shape, frozen=True):
-    """Data under a `key`, which is decoded as `kind`. `text` returns what to show of it, or None to leave it out."""
+    """Data under a `key`, which is decoded as `kind`. `text` returns what to show of it, or None to leave it out.
+
+    A game calls `text` again only when the store has changed.
+    """
 
     key: str
     kind: Any = Any

@@ -6,6 +6,7 @@ An observer looks into them after each step instead, and only from the time on t
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
+from copy import copy
 from operator import attrgetter
 from types import CodeType
 from typing import Any, Literal, NamedTuple
@@ -115,6 +116,9 @@ class NodeObserver:
         self._node = node
         self._host = host
         self._has_failed = False
+        # Most steps write nothing. So the item of a shape is kept until the store, or its marks, have changed.
+        self._contents: tuple[Mapping[str, bytes], Mapping[str, bytes]] = {}, {}
+        self._stored: dict[tuple[str, str], tuple[object, Item]] = {}
         self._starts_ns: dict[Timer, int] = {}
         self._deadlines: dict[str, Timeout] = {}
 
@@ -138,17 +142,22 @@ class NodeObserver:
     def _read(self) -> tuple[list[Item], list[Timeout]]:
         items: list[Item] = []
         countdowns: dict[str, Countdown] = {}
-        is_down = self._host.has_exited
+        is_down, disk = self._host.has_exited, self._host.disk.durable
+        memory = disk if is_down else self._node.incarnation.store.memory
+        if (memory, disk) != self._contents:
+            self._contents, self._stored = (dict(memory), dict(disk)), {}
+
         for role_name, role in self._node.roles.items():
-            variables = role.variables()
-            if any(isinstance(value, Stored) for value in variables.values()):
-                disk = rows_of(role_name, self._host.disk.durable)
-                memory = disk if is_down else rows_of(role_name, self._node.incarnation.store.memory)
-                assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
-                locked = _locked_on(disk) if is_down else set(role.database.locks.locked())
-            for name, value in variables.items():
+            assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
+            locked = _locked_on(rows_of(role_name, disk)) if is_down else set(role.database.locks.locked())
+            for name, value in role.variables().items():
                 if isinstance(value, Stored):
-                    items.append(_stored_item(printable(name, MAX_CHARS), value, memory, disk, locked))
+                    marks = locked, value.committed if isinstance(value, Log) else ()
+                    if (role_name, name) not in self._stored or self._stored[role_name, name][0] != marks:
+                        rows = rows_of(role_name, memory), rows_of(role_name, disk)
+                        item = _stored_item(printable(name, MAX_CHARS), value, *rows, locked)
+                        self._stored[role_name, name] = (locked, copy(marks[1])), item
+                    items.append(self._stored[role_name, name][1])
                 elif isinstance(value, Countdown):
                     countdowns[printable(name, MAX_CHARS)] = value
                 elif not (value is None or is_down):

@@ -185,7 +185,8 @@ def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monke
     monkeypatch.setattr(Game, "make_move", lambda *arguments: (make_move(*arguments), time.sleep(0.1))[0])
     with simulating("raft") as engine:
         go_to(engine, 30_000)
-        wait_for(lambda: engine.advance() or engine.rows.events[-1].time > 33 * NS_PER_S)
+        engine.move(Command("slow", ["n2"]))
+        wait_for(lambda: engine.advance() or engine.forecast)  # Nothing is left to simulate.
         engine.move(Command("crash", ["n1"]))
         go_to(engine, 30_100)
 
