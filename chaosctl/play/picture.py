@@ -127,7 +127,8 @@ class Painter:
         self._of_facts = {info.leader_event, info.stepped_down_event, LEADER_SILENT, LEADER_CONFIRMED, *info.milestones}
         self._event_count = self._outages_ns = self._now_ns = 0
         self._outage_facts: list[Fact] = []
-        self._start_over([])
+        self._events: list[EventRow] = []
+        self._start_over()
 
     def picture(
         self,
@@ -143,8 +144,11 @@ class Painter:
         `sent_ns` has the times at which the player has sent operations.
         """
         end = bisect_right(rows.events, now_ns, key=_time_of)
-        if rows.events is not self._events or now_ns < self._now_ns:
-            self._start_over(rows.events)
+        count = self._event_count  # After most moves, the new simulation has the same past.
+        has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
+        if not has_same_past or now_ns < self._now_ns:
+            self._start_over()
+        self._events = rows.events
         for row in rows.events[self._event_count : end]:
             if not rows.faults or row.time < rows.faults[0].time:
                 self._usual_events.add(row.event)
@@ -215,9 +219,8 @@ class Painter:
 
     # Following the events.
 
-    def _start_over(self, events: list[EventRow]) -> None:
-        self._events, self._event_count = events, 0
-        self._now_ns = 0
+    def _start_over(self) -> None:
+        self._event_count = self._now_ns = 0
         self._outages_ns = -1
         self._usual_events: set[str] = set()
         self._for_facts: list[EventRow] = []
