@@ -37,8 +37,9 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: make browser servers engine
       - run: apt-get install --yes galera-4 rabbitmq-server rsync zookeeper
-      - uses: mamba-org/setup-micromamba@v2  # Debian's NATS is too old, and `findings` needs old versions of others.
-      - run: micromamba create --yes --prefix /opt/nats --channel conda-forge nats-server && echo /opt/nats/bin >> "$GITHUB_PATH"
+      - name: Take NATS from Debian 13, because `sync_interval` needs 2.10
+        run: sed -i s/bookworm-updates/trixie/ /etc/apt/sources.list.d/debian.sources && apt-get update && apt-get install --yes nats-server/trixie
+      - uses: mamba-org/setup-micromamba@v2  # `findings` needs old versions of some programs.
       - run: make ${{ matrix.target }}
   environments:
     runs-on: ubuntu-latest

@@ -50,14 +50,20 @@ async function move(action, nodes = [...chosen], name = "", value = null) {
   return true;
 }
 
-// Shows an input for each part of an operation's value. What the player has typed stays.
-function drawValue(span) {
-  const example = frame.examples[$("operations").value] ?? null;
+// Shows an input for each part of an operation's value. The load keeps using up the examples, so they change under the player's hand.
+function drawValue() {
+  const name = $("operations").value, example = frame.examples[name] ?? null;
   const parts = example === null ? [] : typeof example === "object" ? Object.entries(example) : [["", example]];
   const labels = Array.isArray(example) && parts.length === 2 ? ["key", "value"] : parts.map(([name]) => name);
+  redraw("value", [name, labels], (span) => {
+    span.dataset.name = name;
+    for (const label of labels) add(add(span, "label", {}, label), "input", { "aria-label": label || "value" });
+  });
+  const inputs = [...$("value").querySelectorAll("input")];
+  if (inputs.some((each) => each === document.activeElement || each.value !== each.defaultValue)) return;
   parts.forEach(([, value], number) => {
     const text = labels[number] === "key" && typedKey ? typedKey : typeof value === "string" ? value : JSON.stringify(value);
-    add(add(span, "label", {}, labels[number]), "input", { value: text, size: Math.max(2, text.length), "aria-label": labels[number] || "value" });
+    Object.assign(inputs[number], { defaultValue: text, size: Math.max(2, text.length) });
   });
 }
 
@@ -290,11 +296,7 @@ function drawClient() {
   redraw("operations", Object.keys(frame.examples).sort(), (select) => {
     for (const name of Object.keys(frame.examples)) add(select, "option", { value: name }, name);
   });
-  // The load keeps using up the examples, and a new one must not replace what the player types.
-  const name = $("operations").value, isTyped = [...$("value").querySelectorAll("input")].some((each) => each.value !== each.defaultValue);
-  const isKept = (isTyped || $("value").contains(document.activeElement)) && $("value").dataset.name === name;
-  if (!isKept) redraw("value", [name, frame.examples[name]], drawValue);
-  $("value").dataset.name = name;
+  drawValue();
 }
 
 function drawForecast(line) {
