@@ -25,7 +25,7 @@ from chaosctl.search.baseline_changes import compare_with, find_changes
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
-from tests.conftest import EXPERIMENTS, SHORT_PAXOS, quick_first
+from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
 SEED_COUNT = len(SEEDS)
 
@@ -337,7 +337,7 @@ def test_a_baseline_has_one_line_per_seed_and_metric(saved):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("highlight", "exit_code"), quick_first(1, [("[]", 0), ('["messages-per-operation"]', 1)]))
+@pytest.mark.parametrize(("highlight", "exit_code"), [("[]", 0), ('["messages-per-operation"]', 1)])
 def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosctl, highlight, exit_code):
     changes = ("--set", "system.nodes=5", "--set", f"highlight={highlight}")
     result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", *changes)

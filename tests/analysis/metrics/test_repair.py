@@ -3,7 +3,6 @@
 import pytest
 
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.conftest import quick_first
 
 NOBODY_SWITCHES = """
 name = "nobody-switches"
@@ -53,21 +52,18 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("metric", "system", "fault"),
-    quick_first(
-        2,
-        [
-            ("downtime", 'pattern = "single", nodes = 3', SPLIT),
-            ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
-            ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
-            ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
-            ("latency-max", 'pattern = "single"', 'kind = "pause", target = "n1"'),
-            (
-                "dual-leader-time",
-                'pattern = "split-brain", nodes = 3, options.rule = "none"',
-                'kind = "partition", groups = [["leader"], ["rest"]]',
-            ),
-        ],
-    ),
+    [
+        ("downtime", 'pattern = "single", nodes = 3', SPLIT),
+        ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
+        ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
+        ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),
+        ("latency-max", 'pattern = "single"', 'kind = "pause", target = "n1"'),
+        (
+            "dual-leader-time",
+            'pattern = "split-brain", nodes = 3, options.rule = "none"',
+            'kind = "partition", groups = [["leader"], ["rest"]]',
+        ),
+    ],
 )
 @pytest.mark.parametrize("end", ["", ', duration = "1s"'])
 def test_each_time_is_a_lower_bound_only_if_the_file_leaves_its_fault_open(simulate, metric, system, fault, end):

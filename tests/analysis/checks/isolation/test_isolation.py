@@ -143,7 +143,7 @@ def test_an_invalid_history_is_unknown(text: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
-@pytest.mark.parametrize("seed", quick_first(1, range(6)))
+@pytest.mark.parametrize("seed", range(6))
 def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
     recording = random_history(SerialStore(), workload, Random(seed), count=300, unanswered=0.1)
     for level in LEVELS:
