@@ -221,10 +221,16 @@ class Background:
                 return watch
 
     def _work_pause_ns(self) -> int:
-        """Return the longest silence in the work that went on after the last answer to a client."""
+        """Return the longest silence in the work that went on after the last answer to a client.
+
+        The first silence begins at the last commit, because a scenario that reads meanwhile does not end it.
+        """
         activity = self._client.activity_since(0)
         answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
-        return longest_pause_ns(message for message in activity if message.time_ns >= answered_ns)
+        late = [message for message in activity if message.time_ns > answered_ns]
+        earlier = [message for message in activity if message.time_ns <= answered_ns]
+        commits = [message for message in earlier if message.commits]
+        return longest_pause_ns([(commits or earlier)[-1], *late])
 
     def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
         """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""

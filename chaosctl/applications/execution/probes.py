@@ -40,6 +40,7 @@ class Probes:
         self.run: ObservedRun | None = None
         """What the trial's request has changed as a probe, if that was read, and all probes passed at once."""
         self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
+        self._trial = trial
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
@@ -60,6 +61,7 @@ class Probes:
         timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.find_outage(self._wait, timeout_ns)
         if not unserved:
+            await self._let_burst_drain()
             return None
         did_restart_help = not await self._wait(recovery.work_timeout_ns)
         await self.let_backlog_drain()
@@ -97,6 +99,19 @@ class Probes:
         await wait_for_work(self._clock, look)
         await self._client.wait_for_quiet(self._harness.work_pause_ns)
         await backlog.reset()
+
+    async def _let_burst_drain(self) -> None:
+        """Wait while the jobs of a burst keep ending. A probe passes earlier: it takes their work for its own."""
+        if not (self._trial and self._trial.fault.is_burst):
+            return
+        steps = [step for step in self._harness.steps() if step.name in self._trial.requests]
+        work = [kind for step in steps for kind in step.background_work]
+        for _ in range(self._trial.fault.injected().extra_requests() if work else 0):
+            since_ns = self._clock.now_ns()
+            await self._client.wait_for_messages(since_ns, work)
+            if self._client.missing_since(since_ns, work):
+                break
+        await self.let_backlog_drain()
 
     async def _send_round(self, work_timeout_ns: int) -> list[UnservedOperation]:
         """Probe each scenario, and return how they fail."""

@@ -82,3 +82,22 @@ def test_an_assertion_counts_although_the_wait_for_lost_work_outlasts_its_client
     Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
     result = api.run("wallet.toml")
     assert (result.verdict, "The scenario fails" in result.why) == ("fail", True), result
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_a_scenario_that_pauses_before_it_looks_too_early_is_still_held_until_the_work_is_done():
+    require("redis")
+    text = (WALLET % ("slow", "INCRBY calls:*")).replace("&&", "&& sleep 0.7 &&")
+    Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
+    assert (result := api.run("wallet.toml")).verdict == "pass", result
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_the_jobs_that_a_burst_leaves_to_a_slow_worker_are_no_lasting_harm():
+    require("redis")
+    text = (WALLET % ("queue", "LREM jobs")).replace(" && curl -fs {url}/{id} | grep -x 30", "")
+    text = f'expect.matters = ["*"]\n{text}burst = 25\n'
+    Path("wallet.toml").write_text(with_program(Path(__file__).with_name("planted_wallet.py"), text))
+    assert (result := api.run("wallet.toml")).verdict == "pass", result
