@@ -73,7 +73,7 @@ OUTBOX = (
                 old="for message in messages.values():",
                 new="""
                 cursor = getattr(self, "cursor", "")
-                fresh = [row for row in messages.values() if row.gid > cursor or row.gid in self.sent_at]
+                fresh = [row for row in messages.values() if row.gid > cursor or row.gid in self.backoffs]
                 self.cursor = max([cursor, *(row.gid for row in fresh)])
                 for message in fresh:
                 """,

@@ -80,6 +80,7 @@ TCC = (
         ),
         check="atomic-commit",
         schedule="tcc/crashes",
+        overrides=("workload.rate=150", "workload.clients=12"),
     ),
     # The decision is not repeated.
     Mutant(
