@@ -33,7 +33,7 @@ def test_database_errors_abort_with_participant_error(name, on_processes):
     rate_by_cause = {row.type: row.value for row in rows_by_cause}
     # A busy machine may not get enough transactions prepared at once.
     assert rate_by_cause.get("participant-error", 0) > 0 or skip_at_end(verdict.disturbance)
-    assert sum(rate_by_cause.values()) == pytest.approx(run.metric("abort-rate"))
+    assert sum(rate_by_cause.values()) == pytest.approx(run.metric("abort-rate") or 0)
 
 
 @pytest.mark.usefixtures("nothing_installed")

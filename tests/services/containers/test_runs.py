@@ -17,6 +17,7 @@ import pytest
 from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.support.errors import ExitCode, MissingRequirement
 from chaosctl.support.process_tree import descendants
+from tests.conftest import skip_at_end
 from tests.services.containers.conftest import (
     CHAOSCTL,
     chaosctl,
@@ -95,7 +96,8 @@ def test_every_fault_works_beside_the_same_project_started_by_hand():
     finally:
         docker("compose", "down", "--volumes", "--rmi=local", "--timeout=0")
         docker("rmi", "blog-app")
-    assert result["verdict"] == "pass", result["why"]
+    is_disturbed = result["verdict"] == "unknown" and skip_at_end(result["disturbance"])
+    assert result["verdict"] == "pass" or is_disturbed, result["why"]
     results = text_of_results()
     assert "stopped by TERM" in results
     assert "refused a call of mail-worker to smtp.example.com:587" in results

@@ -10,6 +10,7 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.cli.running import run_one
 from chaosctl.reports.details.refusals import undeclared_status_hints
 from chaosctl.runner.planning import load_plan
+from tests.conftest import skip_at_end
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "standby"
 
@@ -74,5 +75,7 @@ def test_the_last_writes_before_a_crash_reach_the_primary(tmp_path, patient_pair
 )
 def test_only_the_synchronous_pair_keeps_its_writes_at_a_failover(tmp_path, name, flags, linearizable):
     verdict = run(name, tmp_path, start_with("pair.py", *flags)).verdict
-    assert verdict.checks["linearizable"].result == linearizable
+    result = verdict.checks["linearizable"].result
+    # If the crash comes late, a heartbeat may have copied the last writes.
+    assert result == linearizable or (result != "fail" and skip_at_end(verdict.disturbance))
     assert "fail" not in {threshold.result for threshold in verdict.thresholds}
