@@ -168,7 +168,7 @@ def test_dark_mode_is_not_printed(open_page, store):
 
 @pytest.mark.conformance
 @pytest.mark.processes
-def test_large_run_stays_small_and_opens_quickly(open_page):
+def test_large_run_stays_small_and_opens_quickly(open_page, browser):
     recording = Recording(make_run_info())
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
@@ -178,9 +178,12 @@ def test_large_run_stays_small_and_opens_quickly(open_page):
             Operation(**called, type="invoke", **client),
             Operation(index=2 * number + 1, time=called["time"] + 50_000, type=outcome, **client),
         ]
-    browser = open_page(StoredRun(Path("somewhere"), {}, recording, None, None))
-    load_ms = browser.execute_script("const [t] = performance.getEntriesByType('navigation'); return t.loadEventEnd")
-    assert 0 < load_ms < 3000
+    browser.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})  # CPU time, however busy the machine.
+    open_page(StoredRun(Path("somewhere"), {}, recording, None, None))
+    metrics = browser.execute_cdp_cmd("Performance.getMetrics", {})["metrics"]
+    browser.execute_cdp_cmd("Performance.disable", {})
+    (load_s,) = (each["value"] for each in metrics if each["name"] == "TaskDuration")
+    assert 0 < load_s < 3
     assert len(browser.page_source.encode()) < 5_000_000
     assert len(browser.find_elements(By.CSS_SELECTOR, "#operations .info path")) == 1, "a rare result is never dropped"
     assert "14,286 failed" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#operations) ~ figcaption").text
