@@ -76,11 +76,14 @@ def scripted_proposals(experiment: Experiment) -> Iterator[tuple[Experiment, Rec
         return
     no_load = {key: WorkloadTable.model_fields[key].get_default() for key in GENERATED_LOAD_KEYS}
     # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
-    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
+    # And a run that waited for its recovery may have shown that something is overdue, which needs as long a grace.
+    end_s = recording.info.end_ns / NS_PER_S
+    for change in ({}, {"duration": end_s}, {"grace": end_s}):
+        proposal = experiment.model_copy(update=change)
         # An empty script would mean a generated load.
-        if steps := experiment.workload.script or script_of(plan, recording, duration_s):
+        if steps := experiment.workload.script or script_of(plan, recording, proposal.duration):
             workload = experiment.workload.model_copy(update={"script": steps, **no_load})
-            yield experiment.model_copy(update={"workload": workload, "duration": duration_s}), recording
+            yield proposal.model_copy(update={"workload": workload}), recording
 
 
 def has_random_messages(experiment: Experiment) -> bool:
