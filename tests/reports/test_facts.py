@@ -121,7 +121,7 @@ class Files:
             end, kind = ends[start["occurrence"]], start["kind"]
             if not end.get("touched"):
                 yield start["time"], f'"{start["name"]}" starts, but '
-            elif start.get("details", {}).get("match", {}).get("count"):
+            elif start["fault"].get("match", {}).get("count"):
                 messages = self.rows("messages.jsonl.gz")
                 hit = next(row["id"] for row in messages if start["occurrence"] in row.get("faults", ()))
                 yield next(row["time"] for row in messages if row["id"] == hit), FAULT_WORDS[kind]
