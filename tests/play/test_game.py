@@ -106,7 +106,9 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
     saved = recording.operations, recording.events, recording.messages()
     for rows, played in zip(saved, (engine.rows.operations, engine.rows.events, engine.rows.messages), strict=True):
         assert until(now_ns, rows) == until(now_ns, played)
-    assert run.verdict.verdict != "fail" or pattern in ("split-brain", "eventual", "no-partition"), run.verdict.why
+    has_operator_guessed = any(row.event == "heuristic_decision" for row in recording.events)
+    may_fail = has_operator_guessed or pattern in ("split-brain", "eventual", "no-partition")
+    assert run.verdict.verdict != "fail" or may_fail, run.verdict.why
 
 
 @pytest.mark.thorough

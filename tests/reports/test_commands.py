@@ -39,7 +39,7 @@ def test_command_suggested_by_a_search_keeps_the_results_folder(command):
 @pytest.mark.conformance
 def test_command_suggested_by_a_regression_keeps_the_results_folder():
     Path("one.toml").write_bytes(find_experiment("two-phase-commit/explore").read_bytes())
-    CliRunner().invoke(app, ["report", "--save-baseline", "one.toml"])
+    CliRunner().invoke(app, ["run", "--simulate", "--save-baseline", "one.toml"])
     file = Path("one.baseline.json")
     baseline = json.loads(file.read_text())
     baseline["metrics"]["throughput/all"] = [1e6] * len(baseline["seeds"])  # More than any run reaches.

@@ -5,6 +5,7 @@ In `REGIONS`, a message takes 1 ms within a region. The round trips are 80 ms (u
 """
 
 import json
+import re
 
 import pytest
 from typer.testing import CliRunner
@@ -217,12 +218,23 @@ IN_CI = ("multi-paxos", "saga")
     [
         pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
         for name in catalogue().patterns
+        if name != "two-phase-commit"
     ],
 )
 def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, pattern):
     run = simulate(FIVE_REGIONS, overrides=[f'system.pattern="{pattern}"'])
 
     assert run.verdict == "pass", run.why
+
+
+@pytest.mark.conformance
+def test_two_phase_commit_holds_its_locks_too_long_for_the_default_rate_and_passes_with_the_advised_one(simulate):
+    pattern = 'system.pattern="two-phase-commit"'
+    run = simulate(FIVE_REGIONS, overrides=[pattern])
+    assert (run.verdict, "got no lock" in run.why) == ("unknown", True), run.why
+
+    advised = simulate(FIVE_REGIONS, overrides=[pattern, re.search(r"Set (workload.rate = \d+(\.\d+)?)", run.why)[1]])
+    assert advised.verdict == "pass", advised.why
 
 
 @pytest.mark.parametrize(("settings", "is_warned"), [("", False), ("election-timeout = 200", True)])
