@@ -47,6 +47,11 @@ def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
     assert wait_ns > SLOW_SYNC_MS * NS_PER_MS
 
 
+def test_dead_letter_takes_effect_only_if_an_operator_redelivers_it(simulate):
+    assert simulate("message-transaction/dead-letter").verdict == "pass"
+    assert simulate("message-transaction/dead-letter", overrides=[with_faults()]).verdict != "pass"
+
+
 def test_ack_during_a_repeated_commit_counts(simulate):
     """The broker loses a commit in a crash, and the consumer's ack arrives while it syncs that commit again."""
     restart_ms = 50

@@ -32,7 +32,6 @@ FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")
 
 SLOWDOWN = 4
 SLOWDOWN_OVERRIDES = {
-    "message-transaction/dead-letter": 1,  # Any slower, and the 500 ms before the fault would have no operation.
     "two-phase-commit/hot-account": 20,  # MariaDB waits for a row in whole seconds, and a vote must have the time.
     "two-phase-commit/lock-wait": 1,  # How long it may be in doubt is a threshold in seconds.
 }
