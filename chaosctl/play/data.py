@@ -5,7 +5,7 @@ An observer looks into them after each step instead, and only from the time on t
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from copy import copy
 from operator import attrgetter
 from types import CodeType
@@ -107,6 +107,14 @@ def observed(plan: Plan, holdings: Holdings) -> Plan:
     return plan
 
 
+class _KeptItem(NamedTuple):
+    """The item of a shape, with the marks that it shows."""
+
+    item: Item
+    locked: set[str]
+    committed: Container[int]
+
+
 class NodeObserver:
     """Adds to the holdings of one node, until it starts again. A node that is down holds what its disk has."""
 
@@ -118,7 +126,7 @@ class NodeObserver:
         self._has_failed = False
         # Most steps write nothing. So the item of a shape is kept until the store, or its marks, have changed.
         self._contents: tuple[Mapping[str, bytes], Mapping[str, bytes]] = {}, {}
-        self._stored: dict[tuple[str, str], tuple[object, Item]] = {}
+        self._stored: dict[tuple[str, str], _KeptItem] = {}
         self._starts_ns: dict[Timer, int] = {}
         self._deadlines: dict[str, Timeout] = {}
 
@@ -152,12 +160,13 @@ class NodeObserver:
             locked = _locked_on(rows_of(role_name, disk)) if is_down else set(role.database.locks.locked())
             for name, value in role.variables().items():
                 if isinstance(value, Stored):
-                    marks = locked, value.committed if isinstance(value, Log) else ()
-                    if (role_name, name) not in self._stored or self._stored[role_name, name][0] != marks:
+                    committed = value.committed if isinstance(value, Log) else ()
+                    kept = self._stored.get((role_name, name))
+                    if kept is None or kept.locked != locked or kept.committed != committed:
                         rows = rows_of(role_name, memory), rows_of(role_name, disk)
                         item = _stored_item(printable(name, MAX_CHARS), value, *rows, locked)
-                        self._stored[role_name, name] = (locked, copy(marks[1])), item
-                    items.append(self._stored[role_name, name][1])
+                        kept = self._stored[role_name, name] = _KeptItem(item, locked, copy(committed))
+                    items.append(kept.item)
                 elif isinstance(value, Countdown):
                     countdowns[printable(name, MAX_CHARS)] = value
                 elif not (value is None or is_down):
