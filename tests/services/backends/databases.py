@@ -117,7 +117,8 @@ def slow_default_overrides(text: str, slowdown: int) -> Iterator[str]:
     experiment = load(text, catalogue())
     pattern = load_pattern(experiment.system.pattern or "")
     written_keys = tomli.loads(text)
-    if experiment.grace is None:
+    # The default grows with the timeouts, to about twice this. Only a failure may need all of that for its proof.
+    if experiment.grace is None and experiment.expect.verdict != "fail":
         yield f"grace={duration_text(pattern.grace * slowdown)}"
     if experiment.settle is None:
         yield f"settle={duration_text((pattern.settle or 0) * slowdown)}"
