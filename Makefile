@@ -68,7 +68,7 @@ slice: $(VENV)/.developer  ## At most a minute of the long tests that are determ
 environments: $(VENV)/.developer  ## Follow the README where users are. Needs root on Debian. ONLY=lowest selects, WITH_TESTS=1 adds `make test`.
 	$(BIN)/python -m tests.environments $(if $(WITH_TESTS),--with-tests) $(ONLY)
 
-databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
+databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: over an hour.
 	$(LONG) $(BIN)/python -m tests.services.backends.databases
 
 findings: $(VENV)/.developer  ## Reproduce bugs of the installed servers, of applications and of client libraries. ONLY=redis selects some.

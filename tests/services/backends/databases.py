@@ -1,6 +1,6 @@
 """Run the transaction experiments on PostgreSQL and MariaDB too, and print each verdict: `make databases`.
 
-    python -m tests.services.backends.databases               # everything: about half an hour
+    python -m tests.services.backends.databases               # everything: over an hour
     python -m tests.services.backends.databases outbox/lossy  # only experiments whose name contains this
 
 The experiments are made for a store that commits in a millisecond. A database server needs ten, so durations are
@@ -88,10 +88,10 @@ NOT_RUN = Outcome("not run")
 
 
 def experiment_names() -> list[str]:
-    """Return the experiments of every pattern that has a database, but those that name a backend or a broker."""
+    """Return the experiments of every pattern that has a database, if they may run on any backend."""
     folders = sorted(name for name in PATTERNS if issubclass(load_pattern(name).options, DatabaseOptions))
     paths = [path for root in FOLDERS for folder in folders for path in (root / folder).glob("*.toml")]
-    return sorted(f"{path.parent.name}/{path.stem}" for path in paths if not _chooses_its_own_server(path))
+    return sorted(f"{path.parent.name}/{path.stem}" for path in paths if _fits_any_backend(path))
 
 
 def read_experiment(name: str) -> str:
@@ -101,9 +101,10 @@ def read_experiment(name: str) -> str:
     return file.read_text(encoding="utf-8")
 
 
-def _chooses_its_own_server(path: Path) -> bool:
-    options = tomli.loads(path.read_text(encoding="utf-8"))["system"].get("options", {})
-    return bool(options.keys() & {"backend", "broker"})
+def _fits_any_backend(path: Path) -> bool:
+    keys = tomli.loads(path.read_text(encoding="utf-8"))
+    chooses_its_server = keys["system"].get("options", {}).keys() & {"backend", "broker"}
+    return not chooses_its_server and keys.get("expect", {}).get("runtimes") != ["simulation"]
 
 
 def slow_down(text: str, slowdown: int) -> str:
