@@ -5,7 +5,7 @@ event if and only if the server has made the change durable. That must hold even
 and the report. So the event is *held* back, and stored until it has been sent:
 
 - A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
-  restart if necessary.
+  restart if necessary. A scan waits for the events of what it may have read, because the run may end right after it.
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
   `IntentLog` (intent_log.py).
 
@@ -13,7 +13,7 @@ A `gid` is the global ID of a transaction in two-phase commit. A `point` names a
 the node just before or after it.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from math import ceil
@@ -55,6 +55,8 @@ class SqlDatabase:
         self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
 
         self._sent_event_keys: list[str] = []  # The rows of events that have been sent. The next commit deletes them.
+        # The commits under way, with the keys that they write. Each is set when its events are sent, or it has failed.
+        self._unreported_commits: dict[trio.Event, set[str]] = {}
 
         # The state of two-phase commit.
         self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
@@ -133,12 +135,24 @@ class SqlDatabase:
         deletions = dict.fromkeys(self._sent_event_keys)
         self._sent_event_keys = []
         await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
-        await self._send_commit(transaction, event_keys=list(event_rows))
 
-        if held:
-            self._events.move_to_outbox(held)
-            await self._store.sync()
-            self._sent_event_keys.extend(event_rows)
+        reported = trio.Event()
+        self._unreported_commits[reported] = {key for key, value in transaction.writes.items() if value is not None}
+        try:
+            await self._send_commit(transaction, event_keys=list(event_rows))
+            if held:
+                self._events.move_to_outbox(held)
+                await self._store.sync()
+                self._sent_event_keys.extend(event_rows)
+        finally:
+            del self._unreported_commits[reported]
+            reported.set()
+
+    async def wait_for_reports(self, keys: Collection[str]) -> None:
+        """Wait until the commits that are writing these rows have sent their events."""
+        for reported, written in tuple(self._unreported_commits.items()):
+            if not written.isdisjoint(keys):
+                await reported.wait()
 
     async def _send_commit(self, transaction: "SqlTransaction", event_keys: list[str]) -> None:
         """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed."""
@@ -286,6 +300,7 @@ class SqlTransaction(LocalTransaction):
         self.connection = connection
         self.held = EventBuffer()
         self._call = partial(database.call, self)
+        self._wait_for_reports = database.wait_for_reports
         self._dialect = database.dialect
         self._locked_rows: dict[str, bytes | None] = {}
 
@@ -298,4 +313,6 @@ class SqlTransaction(LocalTransaction):
         return self._locked_rows[key]
 
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
-        return await self._call(self._dialect.scan, prefix)
+        rows = await self._call(self._dialect.scan, prefix)
+        await self._wait_for_reports(rows.keys())
+        return rows

@@ -169,6 +169,30 @@ async def test_the_event_of_an_unfinished_commit_is_discarded(server, role, gid)
 
 
 @pytest.mark.trio
+async def test_a_scan_shows_no_commit_whose_event_is_not_sent_yet(server, role):
+    """Otherwise a final audit would have money that no reported commit explains."""
+
+    class SlowDisk(Disk):
+        async def commit(self, writes, seconds):
+            await super().commit(writes, seconds + 5 * SHORT_WAIT_S)
+
+    async def move(node):
+        async with node.database.transaction() as tx:
+            await tx.put("scanned", 1)
+            node.emit("moved")
+
+    async with start_node(server, SlowDisk(), role) as node:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(move, node)
+            rows = {}
+            while not rows:
+                async with node.database.transaction() as tx:
+                    rows = await tx.scan("scanned", int)
+            assert node.sent_events() == ["moved"]
+        await write(node.database, "scanned", 2)  # This removes the event's row, which the next test would send.
+
+
+@pytest.mark.trio
 async def test_a_rollback_discards_its_events(server, role):
     async with start_node(server, Disk(), role) as node:
         with pytest.raises(ZeroDivisionError):
