@@ -5,6 +5,9 @@
 
 The experiments are made for a store that commits in a millisecond. A database server needs ten, so durations are
 multiplied by SLOWDOWN, and rates divided by it. Exits with 1 if a verdict is not the expected one.
+
+Runs that share a disk delay each other's syncs, which leaves some thresholds unknown. Call it again for those, with
+`TMPDIR=/dev/shm` if the disk stays too slow.
 """
 
 import json
