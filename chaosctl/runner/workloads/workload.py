@@ -270,9 +270,13 @@ class Workload:
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         """Return a new operation of this kind on only this key, or None if the key must be left alone.
 
-        After a probe was refused, the runner also asks for the kind "read", so that the next cas knows the value.
+        `reads_of` also asks for the kind "read".
         """
         return None
+
+    def reads_of(self, invocation: Invocation) -> list[Invocation]:
+        """Return a read of each key that an operation uses."""
+        return [read for key in self.keys_of(invocation) if (read := self.probe_key("read", key))]
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         """Return the operation to send after this one got an error or no answer, or None to give up."""

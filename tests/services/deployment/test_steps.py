@@ -60,8 +60,8 @@ def notes_of(finished):
     return " ".join(untested_notes(finished.recording))
 
 
-def run_with_power_cuts(bug):
-    finished = run(STORE, bug, *ONLY_CRASHES)
+def run_with_power_cuts(bug, *overrides):
+    finished = run(STORE, bug, *ONLY_CRASHES, *overrides)
     if not can_filter() or "Not tried: power-cut" in notes_of(finished):
         pytest.skip("this machine cannot hold a sync, or cut the power of a disk")
     return finished
@@ -76,7 +76,8 @@ def run_with_power_cuts(bug):
     ],
 )
 def test_a_write_that_is_seen_before_its_sync_is_lost(bug):
-    verdict = run_with_power_cuts(bug).verdict
+    """The load is so thin that it seldom reads the write by luck."""
+    verdict = run_with_power_cuts(bug, "workload.rate=5").verdict
     assert verdict.checks["linearizable"].result == "fail" or skip_at_end(verdict.disturbance)
 
 
