@@ -22,11 +22,11 @@ jobs:
           - violations
           - counterexamples
           - mutation
-          - databases
+          - databases TMPDIR=/dev/shm  # On one disk, the runs delay each other's syncs and end as unknown.
           - findings
     container:
       image: debian:12
-      options: --init --privileged  # Some faults need network namespaces and small disks.
+      options: --init --privileged --shm-size 4g  # Some faults need network namespaces and small disks.
     env:  # A test fails, and is not skipped, if one of these is missing.
       CHAOSCTL_BROWSER: required
       CHAOSCTL_SERVERS: required

@@ -106,9 +106,11 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
     saved = recording.operations, recording.events, recording.messages()
     for rows, played in zip(saved, (engine.rows.operations, engine.rows.events, engine.rows.messages), strict=True):
         assert until(now_ns, rows) == until(now_ns, played)
-    has_operator_guessed = any(row.event == "heuristic_decision" for row in recording.events)
-    may_fail = has_operator_guessed or pattern in ("split-brain", "eventual", "no-partition")
-    assert run.verdict.verdict != "fail" or may_fail, run.verdict.why
+    violated = {name for name, check in run.verdict.checks.items() if check.result == "fail"}
+    if "atomic-commit" in violated and any(row.event == "heuristic_decision" for row in recording.events):
+        assert violated <= {"atomic-commit", "conservation"}, "the operator's wrong guess explains no more"
+    elif pattern not in ("split-brain", "eventual", "no-partition"):
+        assert run.verdict.verdict != "fail", run.verdict.why
 
 
 @pytest.mark.thorough

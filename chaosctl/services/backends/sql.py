@@ -136,6 +136,7 @@ class SqlDatabase:
         self._sent_event_keys = []
         await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
 
+        # No scan waits for a deletion: the relay would then send a message again that has been confirmed meanwhile.
         reported = trio.Event()
         self._unreported_commits[reported] = {key for key, value in transaction.writes.items() if value is not None}
         try:

@@ -188,8 +188,9 @@ async def test_a_scan_shows_no_commit_whose_event_is_not_sent_yet(server, role):
             while not rows:
                 async with node.database.transaction() as tx:
                     rows = await tx.scan("scanned", int)
-            assert node.sent_events() == ["moved"]
+            sent_by_then = node.sent_events()
         await write(node.database, "scanned", 2)  # This removes the event's row, which the next test would send.
+    assert sent_by_then == ["moved"]
 
 
 @pytest.mark.trio
