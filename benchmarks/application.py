@@ -29,6 +29,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.exploration import ApplicationExploration
 from chaosctl.applications.records.trials import TrialEnded
+from chaosctl.applications.search import instance
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.process_tree import descendants
@@ -120,7 +121,7 @@ def _sampling_processes() -> Iterator[_Usage]:
                     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
                     if b"from chaosctl" in command or b"-m\0chaosctl" in command:
                         usage.own_s[pid] = (int(fields[11]) + int(fields[12])) / ticks_per_s
-                    if b"application.instance" in command:
+                    if instance.__name__.encode() in command:
                         usage.runner_bytes.append(int(fields[21]) * os.sysconf("SC_PAGE_SIZE"))
 
     thread, since_s = threading.Thread(target=sample), busy_s()
