@@ -30,6 +30,6 @@ def test_workflows_call_targets_of_the_makefile():
     targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     workflows = "".join(path.read_text() for path in ROOT.glob(".github/workflows/*.yml"))
     called = " ".join(re.findall(r"run: make ([a-z ]+)", workflows)).split()
-    called += re.findall(r"^ +- ([a-z]+)(?: SHARD=\S+)?$", workflows, re.MULTILINE)  # The matrix of long targets.
+    called += re.findall(r"^ +- ([a-z]+)(?: [A-Z]+=\S+)?$", workflows, re.MULTILINE)  # The matrix of long targets.
     long = {"conformance", "soak", "violations", "counterexamples", "mutation", "databases", "findings", "versions"}
     assert {"test", "environments", "site", "wheel", *long} <= set(called) <= set(targets)

@@ -22,7 +22,8 @@ jobs:
           - violations
           - counterexamples
           - mutation
-          - databases TMPDIR=/dev/shm  # On one disk, the runs delay each other's syncs and end as unknown.
+          # On one disk, the runs delay each other's syncs and end as unknown.
+          - databases TMPDIR=/dev/shm
           - findings
     container:
       image: debian:12

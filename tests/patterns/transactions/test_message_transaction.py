@@ -49,7 +49,8 @@ def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
 
 def test_dead_letter_takes_effect_only_if_an_operator_redelivers_it(simulate):
     assert simulate("message-transaction/dead-letter").verdict == "pass"
-    assert simulate("message-transaction/dead-letter", overrides=[with_faults()]).verdict == "unknown"
+    without_operator = simulate("message-transaction/dead-letter", overrides=[with_faults()])
+    assert (without_operator.verdict, without_operator.metric("dead-letters")) == ("fail", 1)
 
 
 def test_ack_during_a_repeated_commit_counts(simulate):
