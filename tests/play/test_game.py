@@ -108,7 +108,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         assert until(now_ns, rows) == until(now_ns, played)
     violated = {name for name, check in run.verdict.checks.items() if check.result == "fail"}
     if "atomic-commit" in violated and any(row.event == "heuristic_decision" for row in recording.events):
-        assert violated <= {"atomic-commit", "conservation"}, "the operator's wrong guess explains no more"
+        assert violated <= {"atomic-commit", "conservation", "ack-truth"}, "an operator's guess explains no more"
     elif pattern not in ("split-brain", "eventual", "no-partition"):
         assert run.verdict.verdict != "fail", run.verdict.why
 
