@@ -10,6 +10,7 @@ import json
 import os
 import pty
 import re
+import signal
 import subprocess
 import sys
 from contextlib import suppress
@@ -32,8 +33,8 @@ def program(tmp_path):
     return Program(tmp_path)
 
 
-def run_on_terminal(program, *arguments, **environment):
-    """Return what `chaosctl ARGUMENTS` shows on a terminal."""
+def run_on_terminal(program, *arguments, until=(), **environment):
+    """Return what `chaosctl ARGUMENTS` shows on a terminal. Press Ctrl-C once it has shown each pattern in `until`."""
     controller, terminal = pty.openpty()
     inherited_environment = {key: value for key, value in os.environ.items() if key != "NO_COLOR"}
     process = subprocess.Popen(
@@ -50,6 +51,9 @@ def run_on_terminal(program, *arguments, **environment):
     with suppress(OSError):  # On Linux, this means that the other end is closed.
         while chunk := os.read(controller, io.DEFAULT_BUFFER_SIZE):
             output += chunk
+            if until and all(re.search(pattern, output.decode("utf-8", "replace")) for pattern in until):
+                process.send_signal(signal.SIGINT)
+                until = ()
     os.close(controller)
     process.wait(timeout=HANG_TIMEOUT_S)
     return output.decode("utf-8", "replace")
@@ -159,13 +163,19 @@ def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
 
 @pytest.mark.thorough
 def test_live_display_shows_leader_and_partitions(program):
-    output = run_on_terminal(program, "run", "--slowdown", "1", "split-brain/two-three-refuses", "--set", "grace=0s")
-    assert re.search(r"▲ n\d", output)
-    assert re.search(r"operations +\d+ ok, \d+ failed, \d+ indeterminate", output)
-    assert re.search(r"latency +median [\d.]+ m?s, slowest", output)
-    assert "▲ leader" in output
-    assert re.search(r"links +none blocked", output)
-    assert re.search(r"links +n\d n\d( n\d)? ╫ n\d n\d", output)
+    """The partition and the run last until all has been shown, so a slow machine only takes longer."""
+    lines = (
+        r"▲ n\d",
+        r"▲ leader",
+        r"operations +[1-9]\d* ok, \d+ failed, \d+ indeterminate",
+        r"latency +median [\d.]+ m?s, slowest",
+        r"links +none blocked",
+        r"links +n\d n\d( n\d)? ╫ n\d n\d",
+    )
+    settings = ("duration=61s", "faults[0].duration=60s", "workload.rate=10", "workload.timeout=10s")
+    options = [f"--set={setting}" for setting in settings]
+    output = run_on_terminal(program, "run", "--slowdown=1", "split-brain/two-three-refuses", *options, until=lines)
+    assert [line for line in lines if not re.search(line, output)] == []
 
 
 # Finding the user's program, and explaining input errors.
