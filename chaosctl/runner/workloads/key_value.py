@@ -13,6 +13,7 @@ fault after another (services/deployment/steps.py) protects some keys. With the 
 - `read_back` reads the keys 2 and 3 through every node, once the system answers again.
 """
 
+from collections.abc import Sequence
 from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar
@@ -118,12 +119,13 @@ class KeyValue(Workload):
         keys = islice(cycle(reversed(self._keys)), count)
         return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
-    def set_data_aside(self) -> None:
-        """Replace the second half of the keys with new ones, so that no later write hides a loss in them.
+    def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
+        """Replace the second half of the keys and those of `writes`, so that no later write hides a loss in them.
 
-        The first half stays in use, to test that the system handles new writes to data that it has recovered.
+        The others stay in use, to test that the system handles new writes to data that it has recovered.
         """
-        for slot in range(len(self._keys) // 2, len(self._keys)):
+        protected = {*self._keys[len(self._keys) // 2 :], *(write.value[0] for write in writes)}
+        for slot in [slot for slot, key in enumerate(self._keys) if key in protected]:
             new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
             self._keys_set_aside.append(self._keys[slot])
             self._keys[slot] = new_key

@@ -11,6 +11,7 @@ Timing, timeouts and recording are left to `clients.py`. For example, in `key-va
 The *load* is the operations that `next` chooses. It ends with the grace period, and `final` gives the final reads.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain, cycle, zip_longest
 from random import Random
@@ -247,8 +248,11 @@ class Workload:
         """Return about `count` operations to send just before a crash."""
         return self.race(count, random)
 
-    def set_data_aside(self) -> None:
-        """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault."""
+    def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
+        """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault.
+
+        That includes what `writes` have written.
+        """
 
     def read_back(self) -> list[Invocation]:
         """Return the operations that read the state after a fault. By default, these are the final reads."""

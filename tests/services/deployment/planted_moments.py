@@ -5,6 +5,7 @@ name, and a node leads if a majority backs it. As a store, the first node logs e
 BUG plants one of these:
 
     answers-before-sync   A write is acknowledged, and synced right afterwards.
+    answers-before-others The same, and key 1 goes first. So while a sync is held, only its write is acknowledged.
     shows-before-sync     A read returns a value whose sync is still under way.
     never-syncs           No write is synced.
     answers-before-copy   A write is acknowledged, and copied right afterwards.
@@ -86,6 +87,8 @@ class Handler(BaseHTTPRequestHandler):
         if NAME != "n1":
             self.answer(503)
             return
+        if BUG == "answers-before-others" and self.path != "/1":
+            time.sleep(0.05)
         with mutex:
             print(self.path, value.decode(), file=log, flush=True)
             values[self.path] = value.decode()

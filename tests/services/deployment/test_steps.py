@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import tomli
 
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
@@ -60,6 +61,10 @@ def notes_of(finished):
     return " ".join(untested_notes(finished.recording))
 
 
+def keys_of(calls, f):
+    return {call.invoked.value[0] for call in calls if call.invoked.f == f}
+
+
 def run_with_power_cuts(bug, *overrides):
     finished = run(STORE, bug, *ONLY_CRASHES, *overrides)
     if not can_filter() or "Not tried: power-cut" in notes_of(finished):
@@ -71,14 +76,22 @@ def run_with_power_cuts(bug, *overrides):
 @pytest.mark.parametrize(
     "bug",
     [
-        pytest.param("answers-before-sync", marks=pytest.mark.thorough),
+        pytest.param("answers-before-others", marks=pytest.mark.thorough),
+        pytest.param("answers-before-sync", marks=pytest.mark.conformance),
         pytest.param("shows-before-sync", marks=pytest.mark.conformance),
     ],
 )
 def test_a_write_that_is_seen_before_its_sync_is_lost(bug):
-    """The load is so thin that it seldom reads the write by luck."""
-    verdict = run_with_power_cuts(bug, "workload.rate=5").verdict
-    assert verdict.checks["linearizable"].result == "fail" or skip_at_end(verdict.disturbance)
+    finished = run_with_power_cuts(bug)
+    assert finished.verdict.checks["linearizable"].result == "fail" or skip_at_end(finished.verdict.disturbance)
+
+    # That was no luck: chaosctl itself reads the last writes before the crash, and no later write hides their loss.
+    starts_ns = {fault.row.name: fault.start_ns for fault in Phases.of(finished.recording).faults}
+    since_hold = [call for call in calls_of(finished.recording) if call.due_ns >= starts_ns["hold-syncs"]]
+    probes = [call for call in since_hold if call.invoked.probe and call.due_ns < starts_ns["power-cut-before-sync"]]
+    last_writes = [call for call in probes if call.invoked.f == "write"]
+    assert keys_of(probes, "read") == keys_of(last_writes, "write") != set()
+    assert not keys_of(last_writes, "write") & keys_of([call for call in since_hold if call not in probes], "write")
 
 
 @pytest.mark.processes
