@@ -163,7 +163,7 @@ def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
 
 @pytest.mark.thorough
 def test_live_display_shows_leader_and_partitions(program):
-    """The partition and the run last until all has been shown, so a slow machine only takes longer."""
+    """A slow machine only takes longer: any node may serve alone, and the run lasts until every line was shown."""
     lines = (
         r"▲ n\d",
         r"▲ leader",
@@ -172,9 +172,10 @@ def test_live_display_shows_leader_and_partitions(program):
         r"links +none blocked",
         r"links +n\d n\d( n\d)? ╫ n\d n\d",
     )
-    settings = ("duration=61s", "faults[0].duration=60s", "workload.rate=10", "workload.timeout=10s")
+    split = 'faults=[{ kind = "partition", groups = [["n1", "n2"], ["rest"]], at = "1s", duration = "99s" }]'
+    settings = (split, "duration=100s", "workload.rate=10", "workload.timeout=20s")
     options = [f"--set={setting}" for setting in settings]
-    output = run_on_terminal(program, "run", "--slowdown=1", "split-brain/two-three-refuses", *options, until=lines)
+    output = run_on_terminal(program, "run", "--slowdown=1", "split-brain/two-three-both-serve", *options, until=lines)
     assert [line for line in lines if not re.search(line, output)] == []
 
 
