@@ -124,12 +124,13 @@ class KeyValue(Workload):
 
         The others stay in use, to test that the system handles new writes to data that it has recovered.
         """
-        protected = {*self._keys[len(self._keys) // 2 :], *(write.value[0] for write in writes)}
-        for slot in [slot for slot, key in enumerate(self._keys) if key in protected]:
-            new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
-            self._keys_set_aside.append(self._keys[slot])
-            self._keys[slot] = new_key
-            self._last_seen[new_key] = None
+        written = {key for write in writes for key in self.keys_of(write)}
+        for slot, key in enumerate(self._keys):
+            if slot >= len(self._keys) // 2 or key in written:
+                new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
+                self._keys_set_aside.append(key)
+                self._keys[slot] = new_key
+                self._last_seen[new_key] = None
         self._operations_left_on_key = 0
 
     def read_back(self) -> list[Invocation]:

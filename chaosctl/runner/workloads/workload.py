@@ -251,7 +251,7 @@ class Workload:
     def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
         """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault.
 
-        That includes what `writes` have written.
+        The data that `writes` went to is always part of it.
         """
 
     def read_back(self) -> list[Invocation]:
