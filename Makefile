@@ -3,7 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 LOCK := requirements-dev.txt
-INSTALL := $(BIN)/pip install -qq --disable-pip-version-check --constraint $(LOCK)
+INSTALL := $(PYTHON) scripts/install.py $(VENV)
 SEEDS := 2000
 # Test workers. Many tests wait for processes, so more workers than cores pay off. tests/conftest.py sets the order.
 AT_ONCE := 3
@@ -96,7 +96,7 @@ site: $(VENV)/.installed  ## The documentation with search and a gallery of repo
 	@$(INSTALL) -e '.[site]'
 	$(BIN)/python scripts/write_site.py
 
-wheel: | $(VENV)  ## Build the wheel in dist, install it in an empty environment, and run an experiment there.
+wheel: $(VENV)/.installed  ## Build the wheel in dist, install it in an empty environment, and run an experiment there.
 	rm -rf dist build/wheel
 	$(BIN)/pip wheel -qq --disable-pip-version-check --no-deps --wheel-dir dist .
 	$(BIN)/python -m venv build/wheel
@@ -151,16 +151,15 @@ setup: $(VENV)/.developer
 
 $(VENV):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "chaosctl needs Python 3.11 or newer. Try: make PYTHON=python3.12 $(MAKECMDGOALS)")'
-	@$(PYTHON) -m venv $(VENV) >/dev/null || { rm -rf $(VENV); echo "Python cannot create $(VENV). On Debian and Ubuntu: apt install python3-venv"; exit 1; }
+	@$(PYTHON) -m venv --without-pip $(VENV)
 
 $(VENV)/.installed: pyproject.toml $(LOCK) | $(VENV)
 	@echo "Installing chaosctl into $(VENV) ..."
 	@$(INSTALL) -e .
 	@touch $@
 
-# The pip that comes with Python 3.11 needs twice as long for so many packages.
 $(VENV)/.developer: pyproject.toml $(LOCK) | $(VENV)
-	@$(INSTALL) 'pip>=25'
+	@echo "Installing chaosctl and the tools of its tests into $(VENV) ..."
 	@$(INSTALL) -e '.[dev]'
 	@touch $(VENV)/.installed $@
 
