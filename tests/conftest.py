@@ -7,6 +7,7 @@ import re
 import signal
 import sys
 import zlib
+from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
@@ -74,6 +75,19 @@ verdict = "pass"
 
 def pytest_report_header() -> list[str]:
     return [f"rotating sample: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_terminal_summary(terminalreporter) -> None:
+    """Print one line for each reason to skip a test. pytest's own `-rs` prints one for each place in the code."""
+    reasons: Counter[str] = Counter()
+    for report in terminalreporter.stats.get("skipped", []):
+        _file, _line, reason = report.longrepr
+        reasons[reason.removeprefix("Skipped: ")] += 1
+    if reasons:
+        terminalreporter.section("skipped tests")
+    for reason, test_count in reasons.most_common():
+        terminalreporter.line(f"{test_count:6}  {reason}")
 
 
 @pytest.hookimpl(wrapper=True)
