@@ -28,6 +28,7 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.wording.commands import run_command
 from chaosctl.runner.folders import expand_folders, select
+from chaosctl.runner.parallel import can_simulate_in_parallel, parallel_simulations
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
@@ -126,6 +127,9 @@ def run(
         baselines = _read_baselines(names, overrides) if baseline else {}
         if save_baseline:
             _save_baselines(names, overrides)
+        # With -x, no experiment may start until those before it have ended as expected.
+        if simulate and len(names) > 1 and not exit_first and can_simulate_in_parallel():
+            runs = stack.enter_context(parallel_simulations(plans, results))
 
         # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.
         command.errors = dict.fromkeys(names, NO_RESULT)
@@ -134,7 +138,7 @@ def run(
             if ExitCode.INTERRUPTED in codes or (exit_first and any(codes)):
                 break
             try:
-                with naming_errors(name, when=is_list):
+                with naming_errors(name, when=is_list), showing_progress():
                     result = finish_run()
             except ChaosctlError as error:
                 # The other experiments still run, so that one CI job reports on all of them.
