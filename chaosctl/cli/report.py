@@ -4,7 +4,7 @@ It can also print a transcript of all messages.
 Other commands call `print_run` to show the run that they have just recorded.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -199,6 +199,7 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
     """Write the reports of these runs, or else of the last command. With `as_html`, also write the index."""
     from chaosctl.reports.html.index import has_only_searches  # noqa: PLC0415 - slow to import.
 
+    folders: list[Path] = []
     try:
         if runs or junit or not has_only_searches(results):
             command = CommandRuns() if runs else read_last_command(results)
@@ -214,7 +215,8 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
             for folder in folders if as_html else ():
                 typer.echo(str(_write_page(folder)))
     finally:  # One damaged run must not cost a CI job the overview of the others.
-        if as_html and (index := write_index(results)):
+        only = {folder.parent.name for folder in folders} if runs else None
+        if as_html and (index := write_index(results, only)):
             typer.echo(str(index))
 
 
@@ -230,12 +232,12 @@ def write_junit(file: Path, folders: Sequence[Path], errors: Mapping[str, str]) 
     write_text(file, junit.render(map(read_run, folders), errors))
 
 
-def write_index(results: Path) -> Path | None:
-    """Write index.html with the pages that it links to. Return its path, or None if there are no results."""
+def write_index(results: Path, only: Collection[str] | None = None) -> Path | None:
+    """Show progress while `index.write_index` runs, and return its result."""
     from chaosctl.reports.html import index  # noqa: PLC0415 - slow to import.
 
     with showing_progress(), progress.step(f"Writing {HTML_INDEX_FILE}"):
-        return index.write_index(results)
+        return index.write_index(results, only)
 
 
 def _write_page(folder: Path) -> Path:

@@ -6,12 +6,13 @@ It has an `Entry` for each experiment and search, the unexpected ones first:
 
 Results that share a name get an entry each if their files or options differ (`origin.py`).
 
-An entry links to its page, which is written if it is missing or older than its results. What cannot be read gets an
-entry that says so. A folder that has neither runs nor searches is not ours, and is ignored.
+An entry links to its page, which is written if it is missing or older than its results. If the user has asked only for
+some experiments, the others get no new page, and so perhaps no link. What cannot be read gets an entry that says so.
+A folder that has neither runs nor searches is not ours, and is ignored.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -85,13 +86,22 @@ class Entry:
         return self.tone in TONES[2:]
 
 
-def write_index(results: Path) -> Path | None:
+GetPage = Callable[[Path, Sequence[Path], Callable[[], str]], Path | None]
+"""Takes the file of a page, its sources and a function that renders it. Returns the file, if that may be linked."""
+
+ReadEntry = Callable[[Path, GetPage], Entry]
+
+
+def write_index(results: Path, only: Collection[str] | None = None) -> Path | None:
     """Write the index and the pages that it links to. Return its path, or None if there are no results.
 
-    Raises RunError if the index cannot be written.
+    `only` names the folders of the experiments whose pages to write. Raises RunError if the index cannot be written.
     """
     entries = list(_failed_starts(results))
-    entries += [_entry_or_damage(read, source, results) for read, source in _sources(results)]
+    for read, source in _sources(results):
+        is_wanted = only is None or source.relative_to(results).parts[0] in only
+        get_page = partial(_current_page, may_write=is_wanted)
+        entries.append(_entry_or_damage(read, source, results, get_page))
     if not entries:
         return None
     shared_names = Counter(entry.headline.subject for entry in entries)
@@ -118,7 +128,7 @@ def has_only_searches(results: Path) -> bool:
     return bool(sources) and not any(source.is_dir() for source in sources) and not any(_failed_starts(results))
 
 
-def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
+def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
     """Yield each run folder or document that gets an entry, with the function that reads it."""
     last_runs: list[Path] = []  # A command may have run one file twice, and its exit code reports both.
     with suppress(BadInput):
@@ -141,10 +151,10 @@ def _sources(results: Path) -> Iterator[tuple[Callable[[Path], Entry], Path]]:
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 
 
-def _entry_or_damage(read: Callable[[Path], Entry], source: Path, results: Path) -> Entry:
+def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: GetPage) -> Entry:
     place = source.relative_to(results)
     try:
-        entry = read(safe_join(results, *place.parts))
+        entry = read(safe_join(results, *place.parts), get_page)
         origin = read_origin(source if source.is_dir() else source.parent)
         return replace(entry, origin=origin.text) if origin else entry
     except DAMAGE as error:
@@ -165,13 +175,13 @@ def _failed_starts(results: Path) -> Iterator[Entry]:
 # Runs.
 
 
-def _run_entry(folder: Path, earlier: Sequence[Path]) -> Entry:
+def _run_entry(folder: Path, get_page: GetPage, earlier: Sequence[Path]) -> Entry:
     run = read_run(folder)
     summary = summary_of(run)
     label = f"{UNICODE.verdicts.get(summary.verdict, '!')} {summary.label}"
     headline = Headline(summary.verdict, label, summary.name, f"({summary.expectation})")
     sources = [folder / VERDICT_FILE, folder / BASELINE_FILE]
-    file = _current_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
+    file = get_page(folder / HTML_REPORT_FILE, sources, lambda: page.render(run))
     tested = f"{summary.tested}; {trends.start_text(folder)}"
     metrics = trends.of_runs(run, _of_same_file(earlier, folder))
     return _with_baseline(
@@ -195,11 +205,11 @@ def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
     return replace(entry, headline=headline, tone=tone, reason=baseline_text.reason(baseline))
 
 
-def _search_result_entry(folder: Path) -> Entry:
+def _search_result_entry(folder: Path, get_page: GetPage) -> Entry:
     source, result = search_result_file(folder), read_search_result(folder)
     assert source is not None, "`_sources` has seen it"
     assert result is not None, "`_sources` has seen its file"
-    file = _current_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
+    file = get_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
     headline = result.headline()
     tone = page.tone_of(headline.verdict, result.exit_code)
     return Entry(headline, tone, printable(result.why), f"{result.command}; {trends.start_text(folder)}", file)
@@ -208,27 +218,27 @@ def _search_result_entry(folder: Path) -> Entry:
 # Searches. Each has left the document that its `--json` prints.
 
 
-def _sweep_entry(file: Path) -> Entry:
+def _sweep_entry(file: Path, get_page: GetPage) -> Entry:
     document = _read(file, SweepDocument)
-    html = _search_page(file, lambda: sweep_page(document, failed_runs(document, file.parent)))
+    html = get_page(file.with_suffix(".html"), [file], lambda: sweep_page(document, failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"{file.stem}; {sweep_text.tested_line(document)}"
     return Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
 
 
-def _verify_entry(file: Path) -> Entry:
+def _verify_entry(file: Path, get_page: GetPage) -> Entry:
     document = _read(file, VerifyDocument)
-    html = _search_page(file, lambda: verify_page(document, file.parent))
+    html = get_page(file.with_suffix(".html"), [file], lambda: verify_page(document, file.parent))
     headline = verify_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"verify; {verify_text.tested_line(document)}"
     return Entry(headline, tone, " ".join(verify_text.summary(document)), tested, html)
 
 
-def _compare_entry(file: Path) -> Entry:
+def _compare_entry(file: Path, get_page: GetPage) -> Entry:
     document = _read(file, CompareDocument)
-    html = _search_page(file, lambda: compare_page(document, {}))
+    html = get_page(file.with_suffix(".html"), [file], lambda: compare_page(document, {}))
     headline = compare_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     answer, notes = compare_answer.sentences(document), list(compare_text.column_notes(document))
@@ -255,13 +265,11 @@ def _read(file: Path, schema: type[T]) -> T:
     return validate_json(file, read_json(file), schema)
 
 
-def _search_page(document: Path, render: Callable[[], str]) -> Path:
-    return _current_page(document.with_suffix(".html"), [document], render)
-
-
-def _current_page(file: Path, sources: Sequence[Path], render: Callable[[], str]) -> Path:
-    """Write a page, unless it is there and no older than its sources."""
+def _current_page(file: Path, sources: Sequence[Path], render: Callable[[], str], *, may_write: bool) -> Path | None:
+    """Write a page, unless it is there and no older than its sources. Return None if it stays missing or outdated."""
     changed_ns = max((source.stat().st_mtime_ns for source in sources if source.exists()), default=0)
     if file.is_symlink() or not file.is_file() or file.stat().st_mtime_ns < changed_ns:
+        if not may_write:
+            return None
         write_text(file, render())
     return file
