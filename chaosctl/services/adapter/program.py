@@ -215,7 +215,7 @@ class Program(System):
         document = parse_body(response.body)
         self.leader_answer = request.compared_values(document, values)  # Even a status 503 may name the leader.
         exchange = Exchange(request, values, response.status, response.body, document, lambda: "leader: not known")
-        if exchange.matches(request.indeterminate):
+        if exchange.matches(request.matchers.indeterminate):
             raise Indeterminate(exchange.summary)
         if not exchange.is_success:
             return None

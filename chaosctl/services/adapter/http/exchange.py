@@ -24,7 +24,7 @@ import msgspec
 from chaosctl.experiment.placeholders import TEXT, PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
-from chaosctl.services.adapter.http.matcher import Alternative, alternatives
+from chaosctl.services.adapter.http.matcher import Alternative
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.servers.system import Indeterminate, Refused
 
@@ -79,16 +79,20 @@ class Exchange(msgspec.Struct, frozen=True):
     @property
     def is_missing(self) -> bool:
         """Whether the response means that the key does not exist, or that the queue is empty."""
-        return self.matches(self.request.missing)
+        return self.matches(self.request.matchers.missing)
 
     @property
     def is_success(self) -> bool:
-        if self.matches([self.request.indeterminate, self.request.refused]):
+        matchers = self.request.matchers
+        if self.matches(matchers.indeterminate) or self.matches(matchers.refused):
             return False
-        same = [value_at(self.document, path) for path in self.request.same]
-        return all(value is not ABSENT and value == same[0] for value in same) and any(
-            map(self._fits, self._successes())
-        )
+        for path in self.request.same:
+            value = value_at(self.document, path)
+            if value is ABSENT or value != value_at(self.document, self.request.same[0]):
+                return False
+        if not matchers.success:
+            return self.status in SUCCESS_STATUSES
+        return self.matches(self._successes())
 
     @property
     def text_hint(self) -> str:
@@ -100,8 +104,8 @@ class Exchange(msgspec.Struct, frozen=True):
         texts = " and ".join(f'"{{{name}|{TEXT}}}"' for name in dict.fromkeys(numbers))
         return f" If the service takes text and no numbers, write {texts} in `body`."
 
-    def matches(self, matcher: object) -> bool:
-        return any(map(self._fits, alternatives(matcher)))
+    def matches(self, matcher: list[Alternative]) -> bool:
+        return any(map(self._fits, matcher))
 
     def raise_unless_succeeded(self, refusals: Container[int] | None = None) -> None:
         """Raise Refused or Indeterminate as the table above says.
@@ -111,9 +115,9 @@ class Exchange(msgspec.Struct, frozen=True):
         """
         if self.is_success:
             return
-        if self.matches(self.request.indeterminate):
+        if self.matches(self.request.matchers.indeterminate):
             raise Indeterminate(self.summary, status=0 if self.status in SUCCESS_STATUSES else self.status)
-        if self.matches(self.request.refused):
+        if self.matches(self.request.matchers.refused):
             raise Refused(self.summary)
         self._raise_for_status(refusals or ())
         self._raise_for_body(None if refusals is None else ErrorCode.PRECONDITION_FAILED)
@@ -125,7 +129,7 @@ class Exchange(msgspec.Struct, frozen=True):
 
     def _successes(self) -> list[Alternative]:
         """Return the items of `success` that permit this status. One that names no status permits 2xx."""
-        items = list(alternatives(self.request.success)) or [Alternative([], [])]
+        items = self.request.matchers.success or [Alternative([], [])]
         return [item for item in items if self.status in (item.statuses or SUCCESS_STATUSES)]
 
     def _fits(self, item: Alternative) -> bool:

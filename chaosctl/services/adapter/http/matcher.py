@@ -52,6 +52,15 @@ class Alternative(NamedTuple):
     lacks_answer: bool = False
 
 
+class Matchers(NamedTuple):
+    """The items of each matcher of a request."""
+
+    success: list[Alternative]
+    missing: list[Alternative]
+    refused: list[Alternative]
+    indeterminate: list[Alternative]
+
+
 def alternatives(matcher: object) -> Iterator[Alternative]:
     """Yield the items of a matcher, of which a response must fit one. None has no items."""
     if isinstance(matcher, list):

@@ -5,7 +5,7 @@ placeholders such as `{listen:8080}` or `{key}`.
 """
 
 import json
-from functools import partial
+from functools import cached_property, partial
 from urllib.parse import quote
 
 import msgspec
@@ -21,11 +21,11 @@ from chaosctl.experiment.placeholders import (
     stands_alone,
 )
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
-from chaosctl.services.adapter.http.matcher import alternatives
+from chaosctl.services.adapter.http.matcher import Matchers, alternatives
 from chaosctl.services.servers.system import SystemOptions
 
 
-class RequestTemplate(msgspec.Struct, frozen=True):
+class RequestTemplate(msgspec.Struct, frozen=True, dict=True):
     """A request of the experiment file with its placeholders, such as `{key}`, and how to read its response."""
 
     method: str
@@ -41,6 +41,16 @@ class RequestTemplate(msgspec.Struct, frozen=True):
     indeterminate: object = None
     same: list[str] = []
     """JSON paths at which a successful response has equal values."""
+
+    @cached_property
+    def matchers(self) -> Matchers:
+        """The matchers, parsed only once, because each response is compared with them."""
+        return Matchers(
+            success=list(alternatives(self.success)),
+            missing=list(alternatives(self.missing)),
+            refused=list(alternatives(self.refused)),
+            indeterminate=list(alternatives(self.indeterminate)),
+        )
 
     def render_path(self, values: PlaceholderValues) -> str:
         """Return the path with percent-encoded values in place of its placeholders."""
@@ -60,7 +70,7 @@ class RequestTemplate(msgspec.Struct, frozen=True):
         On n3, `success = { role = "leader", leader = "{name}" }` may give {"leader": "n1", "{name}": "n3"}.
         """
         compared = {path: value_at(document, path) for path in self.same}
-        for path, template, is_part in (each for item in alternatives(self.success) for each in item.conditions):
+        for path, template, is_part in (each for item in self.matchers.success for each in item.conditions):
             names_node = any(match["word"] in (*ADDRESS_WORDS, *PROPERTY_WORDS) for match in placeholders(template))
             if names_node and not is_part:
                 compared |= {path: value_at(document, path), as_text(template): fill(template, values)}

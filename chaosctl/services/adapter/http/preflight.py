@@ -16,7 +16,6 @@ import msgspec
 
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
-from chaosctl.services.adapter.http.matcher import alternatives
 from chaosctl.support.text import as_sentence
 
 Shape = Literal["a number", "a list", "a table of numbers"]
@@ -68,7 +67,7 @@ class Expectation(msgspec.Struct, frozen=True):
         hint = ""
         # None usually means that the service has no value, and then no other path helps. But with missing = "absent",
         # a wrong path gives None too.
-        if value is not None or any(item.lacks_answer for item in alternatives(exchange.request.missing)):
+        if value is not None or any(item.lacks_answer for item in exchange.request.matchers.missing):
             hint = suggest_path(exchange.document, exchange.request.answer, self.fits)
         if not hint and value is ABSENT and self.may_be_missing:
             hint = ' If this answer means that nothing is there, set missing = "absent".'
