@@ -308,7 +308,7 @@ def typed_words(call: Call, workload: Workload) -> str:
     invoked = call.invoked
     if isinstance(invoked.value, dict):
         invoked = replace(invoked, value=workload.script_value(invoked.f, invoked.value))
-    return request_words(call._replace(invoked=invoked))
+    return request_words(Call(invoked, call.completed, call.deadline_ns))
 
 
 def exchange_words(call: Call, workload: Workload) -> str:

@@ -28,7 +28,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.linearizability.models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.analysis.checks.linearizability.models import (
+    MODELS,
+    Model,
+    MultiRegister,
+    Mutex,
+    OwnerAwareMutex,
+    Register,
+)
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording, RunInfo
@@ -156,6 +163,8 @@ def infer_model(calls: Sequence[Call]) -> Model | None:
 def fits_model(model: Model, calls: Sequence[Call]) -> bool:
     """Return whether all arguments and results have a form that the model accepts."""
     layout = _layout_of(calls, model)
+    if layout is _Layout.BARE and type(model) is Register:  # It accepts any value, except in a cas.
+        calls = [call for call in calls if call.invoked.f == "cas"]
     return all(_call_fits(model, call, layout) for call in calls)
 
 

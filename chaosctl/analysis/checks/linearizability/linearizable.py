@@ -157,11 +157,11 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
     keyed = has_keys(calls, model)
     steps = []
     for number, call in enumerate(calls):
-        request = call.invoked
+        request, answer = call.invoked, call.completed
         has_result = request.f in model.result_operations
-        if call.outcome == "ok":
-            value = _bare_value(call.result if has_result else request.value, keyed=keyed)
-            steps.append(Step(number, request.f, value, request.index, call.last.index))
+        if answer is not None and answer.type == "ok":
+            value = answer.value if has_result else request.value
+            steps.append(Step(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index))
         elif call.outcome == "info" and request.f not in model.reads:
             value = _bare_value(request.value, keyed=keyed)
             if has_result:  # A dequeue may have removed a message, but the client never learned which one.
@@ -202,19 +202,18 @@ def _count_compared(calls: list[Call], steps: Sequence[Step], model: Model) -> i
         return _count_contended_acquires(calls)
 
     refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)
-    first_refusal_row = min((call.last.index for call in refused), default=END_OF_TIME)
-    first_update_row = END_OF_TIME
+    first_update_row = min((call.last.index for call in refused), default=END_OF_TIME)
 
     count = 0
-    for _, f, value, invoked_row, answer_row in steps:  # A row is a position in the history.
-        if answer_row is None:
+    for step in steps:
+        if step.return_row is None:
             continue
-        observed = model.observation(f, value)
-        follows_update = min(first_update_row, first_refusal_row) < invoked_row
+        observed = model.observation(step.f, step.value)
+        follows_update = first_update_row < step.invocation_row  # A row is a position in the history.
         if observed is Observation.UPDATE or (observed is Observation.NO_UPDATE and follows_update):
             count += 1
-        if model.is_update(f, value):
-            first_update_row = min(answer_row, first_update_row)
+        if step.return_row < first_update_row and model.is_update(step.f, step.value):
+            first_update_row = step.return_row
     return count
 
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Hashable, Iterator, Sequence
 from heapq import heappop, heappush
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
@@ -141,7 +141,7 @@ def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
 # The input: the steps of a history.
 
 
-class Step(NamedTuple):
+class Step(msgspec.Struct, frozen=True, gc=False):
     """An operation on one object. Its two rows are indexes in the history, and give the order in real time."""
 
     number: int

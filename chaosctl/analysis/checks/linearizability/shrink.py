@@ -17,6 +17,8 @@ larger.
 from collections.abc import Hashable
 from operator import attrgetter
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import (
     SearchPlan,
@@ -76,7 +78,7 @@ def prefix_until(steps: list[Step], model: Model, end_row: int) -> list[Step]:
             prefix.append(step)
         elif step.f not in model.reads:
             value = model.without_answer(step.value) if step.f in model.result_operations else step.value
-            prefix.append(step._replace(return_row=None, value=value))
+            prefix.append(replace(step, return_row=None, value=value))
     return prefix
 
 
@@ -130,7 +132,7 @@ def valid_answers(steps: list[Step], model: Model, read: Step, order: Linearizat
     candidates = _likely_states(others, model, read, order)
     answers = []
     for answer in candidates[:MAX_TRIED_ANSWERS]:
-        corrected = sorted([*others, read._replace(value=answer)], key=attrgetter("invocation_row"))
+        corrected = sorted([*others, replace(read, value=answer)], key=attrgetter("invocation_row"))
         if decide_linearizability(corrected, model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS).is_linearizable:
             answers.append(answer)
     return answers
