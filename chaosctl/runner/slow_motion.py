@@ -3,18 +3,30 @@
 A busy machine can keep a node from the CPU for longer than a timeout, which looks like a failure of that node. With a
 slowdown of 4, all timers of the runner and the nodes take four times as long, so such a stall no longer matters.
 `runtimes/cpu_probe.py` measures the machine.
+
+The run's own nodes can use up the CPU too. That shows only once they run, so such a *saturated* run ends as soon as we
+notice, and starts again more slowly.
 """
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from chaosctl.analysis.verdict.machine import slowdown_needed
+import trio
+
+from chaosctl.analysis.verdict.machine import describe_saturation, is_saturated, slowdown_needed
+from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.control_run import run_with_control
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import Watcher, run_on_processes
+from chaosctl.runner.run import EndRun, Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.support.errors import ExitCode, NeedsSetting, RunError, require_real_processes
+
+SCRIPT_SLOWDOWN = 4.0
+"""A script tolerates a stall of only 5 ms, and even on an idle machine a node that starts causes a longer one."""
+
+SATURATION_POLL_S = 0.1
 
 
 def run_slow_enough(
@@ -34,20 +46,24 @@ def run_slow_enough(
     if not plan.subject.can_run_slower:
         return _run_with_needed_setting(plan, results_folder, watch, notify)
 
-    if (slowdown := slowdown_to_start(plan)) > 1:
-        node_count = len(plan.subject.nodes)
-        why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
-        notify(f"{why}: running {slowdown:g} times slower.")
-    run = run_on_processes(plan, results_folder, watch, slowdown)
-    while slowdown := slowdown_to_repeat(run, slowdown, needs_metrics=needs_metrics):
-        _, resource = slowdown_needed(run.recording)
-        notify(f"The {resource} became busy during the run: repeating it {slowdown:g} times slower.")
-        repetition = run_on_processes(plan.again(), results_folder, watch, slowdown)
+    def run_at(plan: Plan, slowdown: float) -> RunResult:
+        can_be_repeated = slowdown < MAX_AUTO_SLOWDOWN
+        watcher = partial(_watch_until_saturated, watch=watch) if can_be_repeated else watch
+        return run_on_processes(plan, results_folder, watcher, slowdown)
 
-        # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the
-        # same way twice, so a repetition without a finding may simply have missed that bug. We keep the unknown.
-        has_finding = repetition.verdict.verdict == "fail" or repetition.verdict.has_suspected_check
-        if run.verdict.has_suspected_check and not has_finding and not repetition.interrupted:
+    slowdown = slowdown_to_start(plan)
+    if slowdown > 1:
+        notify(f"{_why_slow_from_start(plan)}: running {slowdown:g} times slower.")
+    run = run_at(plan, slowdown)
+    while slowdown := slowdown_to_repeat(run, slowdown, needs_metrics=needs_metrics):
+        why = "The machine became busy during the run"
+        if is_saturated(run.recording):
+            why = describe_saturation(run.recording)
+        notify(f"{why}: repeating it {slowdown:g} times slower.")
+        repetition = run_at(plan.again(), slowdown)
+
+        # Real processes never run the same way twice, so a repetition without a finding may simply have missed the bug.
+        if _has_finding(run) and not _has_finding(repetition) and not repetition.interrupted:
             notify("The repetition found nothing, but it cannot clear what a check found before.")
             break
         run = repetition
@@ -57,23 +73,59 @@ def run_slow_enough(
 def slowdown_to_start(plan: Plan) -> float:
     """Probe the machine, and return the slowdown that a plan needs on it."""
     shortest_timer_s, stall, latency_s, _ = plan.tolerance
-    return choose_slowdown(stall.seconds, shortest_timer_s, latency_s, len(plan.subject.nodes))
+    slowdown = choose_slowdown(stall.seconds, shortest_timer_s, latency_s, len(plan.subject.nodes))
+    return max(slowdown, SCRIPT_SLOWDOWN) if plan.experiment.workload.script else slowdown
 
 
 def slowdown_to_repeat(run: RunResult, slowdown: float, *, needs_metrics: bool) -> float:
     """Return the slowdown at which to repeat a run that had `slowdown`, or 0 if the run stands.
 
-    The verdict already allows for delays, and is unknown where they may have decided it. So a pass stands, unless the
-    caller needs undisturbed metrics, or delays may have hidden an expected bug. A proven failure always stands, because
-    it may not show again. Each repetition is at least twice as slow, so that there are five at most.
+    Each repetition is at least twice as slow, so that there are five at most.
     """
-    has_passed = run.verdict.verdict == "pass"
-    lacks_answer = needs_metrics if has_passed else run.verdict.verdict != "fail" or run.exit_code == ExitCode.UNKNOWN
-    is_in_doubt = (lacks_answer and run.verdict.disturbance) or (has_passed and not run.verdict.as_expected)
-    needed, _ = slowdown_needed(run.recording)
-    if not (needed and is_in_doubt) or slowdown >= MAX_AUTO_SLOWDOWN or run.interrupted:
+    needed = slowdown_needed(run.recording)
+    if not needed or slowdown >= MAX_AUTO_SLOWDOWN or run.interrupted or _stands(run, needs_metrics=needs_metrics):
         return 0
     return min(MAX_AUTO_SLOWDOWN, max(needed, 2 * slowdown))
+
+
+def _stands(run: RunResult, *, needs_metrics: bool) -> bool:
+    """Return whether a run has answered its question in spite of the machine's delays."""
+    verdict = run.verdict
+    if not verdict.disturbance:
+        return True
+    if verdict.verdict == "fail" and run.exit_code == ExitCode.REGRESSED:
+        return True  # It has proven a bug, which may not show again.
+    if is_saturated(run.recording):
+        return False
+    if verdict.verdict == "pass":  # The verdict allows for delays, and is unknown where they may have decided it.
+        return not needs_metrics
+    return verdict.verdict == "fail" and verdict.as_expected
+
+
+def _has_finding(run: RunResult) -> bool:
+    """Return whether a run has proven a bug, or a check suspects one."""
+    return run.verdict.verdict == "fail" or run.verdict.has_suspected_check
+
+
+def _why_slow_from_start(plan: Plan) -> str:
+    node_count = len(plan.subject.nodes)
+    if node_count > MANY_NODES:
+        return f"{node_count} nodes share this machine"
+    if plan.experiment.workload.script:
+        return "The steps of workload.script need exact timing"
+    return "This machine is busy"
+
+
+async def _watch_until_saturated(conductor: Conductor, watch: Watcher | None) -> None:
+    """Run `watch`, and end the run once it is saturated, because its numbers would only describe this machine."""
+    journal = conductor.journal
+    async with trio.open_nursery() as nursery:
+        if watch is not None:
+            nursery.start_soon(watch, conductor)
+        while True:
+            await trio.sleep(SATURATION_POLL_S)
+            if journal.has_begun and journal.runtime.is_saturated():
+                raise EndRun
 
 
 def _run_with_needed_setting(

@@ -23,9 +23,9 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.analysis.verdict.blame import with_blamed_fault
-from chaosctl.analysis.verdict.coverage import coverage_gaps, was_stopped
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps, was_stopped
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
-from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
+from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.overload import OVERLOADED
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
@@ -63,6 +63,9 @@ def judge(
     if not checks and not thresholds:
         text = "Nothing was checked. Name checks or thresholds in [expect]."
         doubts.insert(0, _Reason(text, cause="nothing-checked"))
+    misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
+    if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
+        doubts.append(_Reason(busy, busy, BUSY_MACHINE))
 
     verdicts = [check.result for check in checks.values()] + [threshold.result for threshold in thresholds]
     verdict = Verdict.worst([*verdicts, Verdict.UNKNOWN if doubts else Verdict.PASS])
@@ -206,8 +209,8 @@ def _undecided(threshold: ThresholdResult, why: str) -> ThresholdResult:
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
     """A planted bug may show only if events happen in an exact order, and a busy machine can change that order."""
-    busy = describe_busy_machine(recording)
-    if result.result is Verdict.PASS and busy and describe_disturbance(recording, with_short_delays=True):
+    busy = describe_disturbance(recording, with_short_delays=True)
+    if result.result is Verdict.PASS and busy:
         return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 

@@ -5,6 +5,7 @@ follow that no fault caused. The verdict must not blame the system for that. So 
 records three events:
 
 - `MachineBusy`: a process waited for a processor or the disk for longer than a timer. Each such wait is a *delay*.
+  If the run's own nodes have used up the processors, it was *saturated*, and other programs are not to blame.
 - `MessagesLate`: messages were late on average.
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
@@ -24,6 +25,7 @@ from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLa
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
+from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 
 DELAY_COST = 3
@@ -73,6 +75,8 @@ def describe_disturbance(recording: Recording, *, with_short_delays: bool = Fals
 
     `with_short_delays` includes those that the known timeouts allow, because they can still decide a close result.
     """
+    if is_saturated(recording):  # That also explains late operations and messages.
+        return describe_busy_machine(recording)
     has_stalled = any(
         (with_short_delays or event.delay_ns > event.timeout_ns) if event.timeout_key else _is_costly(event, recording)
         for event in events_of(recording, MachineBusy)
@@ -84,24 +88,40 @@ def describe_disturbance(recording: Recording, *, with_short_delays: bool = Fals
 def describe_busy_machine(recording: Recording) -> str | None:
     """Describe the longest delay, with advice. Return None if none was recorded."""
     for event in events_of(recording, MachineBusy):
+        if event.is_saturated:
+            advice = _advice(recording, "Use fewer nodes, or a lower workload.rate.")
+            return f"{describe_saturation(recording)}. {advice}"
         # chaosctl records the event under its own name. If that is also the name of the process, it waited itself.
         process = "chaosctl" if event.process == event.node else event.process
         effect = "which can change the result"
         if event.timeout_key and event.delay_ns > event.timeout_ns:
             effect = f"but {event.timeout_key} allows only {event.timeout_ns / NS_PER_MS:g} ms"
-        return _busy_text(recording, event.resource, f"{process} waited {event.delay_ns / NS_PER_MS:.0f} ms, {effect}")
+        return _busy_text(recording, f"{process} waited {event.delay_ns / NS_PER_MS:.0f} ms, {effect}")
     return None
 
 
-def slowdown_needed(recording: Recording) -> tuple[float, str]:
-    """Return the slowdown that makes the delays harmless (0 without any, or if none helps), and what was busy."""
-    delays: list[MessagesLate | MachineBusy] = events_of(recording, MessagesLate, MachineBusy)
-    return max(((event.slowdown_needed, event.resource) for event in delays), default=(0, ""))
+def is_saturated(recording: Recording) -> bool:
+    """Return whether the run's own processes needed more CPU than the machine has."""
+    return any(event.is_saturated for event in events_of(recording, MachineBusy))
+
+
+def describe_saturation(recording: Recording) -> str:
+    """Return what a saturated run lacked, without a full stop."""
+    count = len(recording.info.nodes)
+    return f"The CPU was saturated by this run's own {count} {plural(count, 'node')} and load"
+
+
+def slowdown_needed(recording: Recording) -> float:
+    """Return the slowdown that makes the delays harmless; 0 without any, or if none helps."""
+    needs = [event.slowdown_needed for event in events_of(recording, MachineBusy)]
+    if not is_saturated(recording):  # Otherwise messages were late by the length of queues that will not form again.
+        needs += [event.slowdown_needed for event in events_of(recording, MessagesLate)]
+    return max(needs, default=0)
 
 
 def slowdown_advised(recording: Recording) -> float:
     """Return the slowdown to suggest to the user; 0 if none up to MAX_ADVISED_SLOWDOWN would help."""
-    needed, _ = slowdown_needed(recording)
+    needed = slowdown_needed(recording)
     return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
 
 
@@ -125,11 +145,14 @@ def _describe_late_messages(recording: Recording) -> str | None:
     """Return by how much the machine delayed all messages, and what to do about it; None if it hardly did."""
     for event in events_of(recording, MessagesLate):
         symptom = f"it delayed each message by {event.mean_ns / NS_PER_MS:.1f} ms on average"
-        return _busy_text(recording, event.resource, symptom)
+        return _busy_text(recording, symptom)
     return None
 
 
-def _busy_text(recording: Recording, resource: str, symptom: str) -> str:
+def _busy_text(recording: Recording, symptom: str) -> str:
+    return f"The machine was busy: {symptom}. {_advice(recording, 'Stop other programs and repeat.')}"
+
+
+def _advice(recording: Recording, without_slowdown: str) -> str:
     factor = slowdown_advised(recording)
-    advice = f"Repeat with `chaosctl run --slowdown {factor:g}`." if factor else "Stop other programs and repeat."
-    return f"The {resource} was busy: {symptom}. {advice}"
+    return f"Repeat with `chaosctl run --slowdown {factor:g}`." if factor else without_slowdown

@@ -13,6 +13,7 @@ For example, a delay of 0.1 s in a run of 10 s hides 1 % of it, and harms 3 %. A
 from math import ceil, inf
 from typing import NamedTuple, cast
 
+from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
@@ -99,9 +100,25 @@ def _effects(measured: MeasuredValue, recording: Recording) -> tuple[_Effect, _E
     )
 
 
+@cached_per_recording
 def _hidden_spans(recording: Recording) -> list[Span]:
-    delays = (delay for event in events_of(recording, MachineBusy) for delay in event.delays)
-    return merge_spans((round(start_ns), round(start_ns + length_ns)) for start_ns, length_ns in delays)
+    """Return the delays that may have made the system look better than it is.
+
+    A delay that lets no timeout expire only postpones work. That helps an operation only if it is postponed past the
+    end of a fault or of an outage. So such a delay hides nothing while no fault changes, and all operations succeed.
+    """
+    changes = [(row.time, row.time + 1) for row in recording.faults]
+    changes += [(call.due_ns, call.ended_ns + 1) for call in workload_calls(recording) if not call.is_in_time]
+    changes = merge_spans(changes)
+
+    hidden = []
+    for event in events_of(recording, MachineBusy):
+        for start_ns, length_ns in event.delays:
+            is_short = bool(event.timeout_key) and length_ns <= event.timeout_ns and not event.is_saturated
+            surroundings = (round(start_ns - length_ns), round(start_ns + DELAY_COST * length_ns))
+            if not is_short or overlapping_spans(changes, surroundings):
+                hidden.append((round(start_ns), round(start_ns + length_ns)))
+    return merge_spans(hidden)
 
 
 @cached_per_recording

@@ -2,7 +2,8 @@
 
 A busy machine can disturb a run in three ways, and each has its event:
 
-    MachineBusy    a process *stalled*: it waited for a CPU or the disk for longer than a timer of the run
+    MachineBusy    a process *stalled*: it waited for a CPU or the disk for longer than a timer of the run,
+                   or the run was *saturated*: its own processes needed more CPU than there is
     MessagesLate   messages took much longer on average than the latency in the experiment file
     RateNotKept    chaosctl itself sent too many operations late
 
@@ -13,8 +14,9 @@ The first two also say which *slowdown* would have helped: the factor by which t
 from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
+from chaosctl.node.messages import RUNNER
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.runtimes.cpu_probe import slowdown_for
+from chaosctl.runner.runtimes.cpu_probe import slowdown_for, slowdown_for_load
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.workloads.operation_log import Tally
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
@@ -84,8 +86,7 @@ class Lateness:
         mean_ns = round(delay.mean_ns + self._sync_delay_ns / max(1, message_count))
         limit_s = MAX_LATENESS_RATIO * self._tolerance.latency_s
         if mean_ns > limit_s * NS_PER_S:
-            resource, slowdown = _busy_resource(mean_ns, delay.mean_ns), self._slowdown_needed(mean_ns, limit_s)
-            self._journal.event(MessagesLate, mean_ns=mean_ns, resource=resource, slowdown_needed=slowdown)
+            self._journal.event(MessagesLate, mean_ns=mean_ns, slowdown_needed=self._slowdown_needed(mean_ns, limit_s))
 
     def record_lag(self, tally: Tally) -> None:
         """Record an event if chaosctl itself sent too many operations late."""
@@ -94,15 +95,26 @@ class Lateness:
 
     def _record_stalls(self, delay: MachineDelay) -> None:
         """Record the stalls that may have moved a measured time, even if they let no timeout expire."""
-        syncs = [(stall.length_ns, node) for node, stall in self._sync_stalls]
-        longest_ns, process = max([(delay.longest_ns, delay.process), *syncs])
+        # Beside real programs we see only the adapters, and so cannot tell who has used the CPUs.
+        saturations = delay.saturations if self._tolerance.can_run_slower else ()
+        other_stalls = self._sync_stalls + [(RUNNER, saturation.stall) for saturation in saturations]
+        lengths = [(stall.length_ns, process) for process, stall in other_stalls]
+        longest_ns, process = max([(delay.longest_ns, delay.process), *lengths])
         limit = self._tolerance.max_harmless_stall
         floor_s = min(limit.seconds, self._tolerance.shortest_timer_s)
-        if longest_ns <= to_ns(floor_s):
+        if longest_ns <= to_ns(floor_s) and not saturations:
             return
 
-        stalls = [*delay.stalls, *(stall for _, stall in self._sync_stalls)]
-        exceeded_s = limit.seconds if longest_ns > to_ns(limit.seconds) else floor_s
+        if saturations:  # These waits end once there is enough CPU, so their lengths say nothing about the slowdown.
+            slowdown = slowdown_for_load(max(saturation.load for saturation in saturations), self._runtime.slowdown)
+        elif longest_ns > to_ns(limit.seconds):
+            slowdown = self._slowdown_needed(longest_ns, limit.seconds)
+        else:
+            slowdown = self._slowdown_needed(longest_ns, floor_s)
+
+        stalls = [stall for stall in delay.stalls if stall.length_ns > to_ns(floor_s)]
+        stalls += [stall for _, stall in self._sync_stalls if stall.length_ns > to_ns(floor_s)]
+        stalls += [saturation.stall for saturation in saturations]
         self._journal.event(
             MachineBusy,
             process=process,
@@ -110,9 +122,9 @@ class Lateness:
             timeout_ns=to_ns(limit.seconds),
             timeout_key=limit.key,
             shortest_timer_ns=to_ns(self._tolerance.shortest_timer_s),
-            resource=_busy_resource(longest_ns, delay.longest_ns),
-            delays=tuple((at - self._journal.zero_ns, length) for at, length in stalls if length > to_ns(floor_s)),
-            slowdown_needed=self._slowdown_needed(longest_ns, exceeded_s),
+            is_saturated=bool(saturations),
+            delays=tuple((start_ns - self._journal.zero_ns, length_ns) for start_ns, length_ns in stalls),
+            slowdown_needed=slowdown,
         )
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
@@ -120,8 +132,3 @@ class Lateness:
         real_delay_s = delay_ns / NS_PER_S * self._runtime.slowdown  # This run may already be in slow motion.
         slowdown = slowdown_for(real_delay_s, limit_s)
         return slowdown if self._tolerance.can_run_slower and slowdown > self._runtime.slowdown else 0
-
-
-def _busy_resource(delay_ns: int, cpu_wait_ns: int) -> str:
-    """Return what caused most of a delay. A sync also takes long if its node has no CPU meanwhile."""
-    return "disk" if delay_ns > 2 * cpu_wait_ns else "machine"

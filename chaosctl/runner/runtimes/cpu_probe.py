@@ -74,6 +74,11 @@ def slowdown_for(delay_s: float, limit_s: float) -> float:
     return float(min(MAX_SLOWDOWN, max(1, math.ceil(SAFETY_FACTOR * delay_s / limit_s))))
 
 
+def slowdown_for_load(load: float, slowdown: float) -> float:
+    """Return the slowdown for a run that was saturated at `slowdown`, while `load` threads wanted each core."""
+    return float(min(MAX_SLOWDOWN, math.ceil(SAFETY_FACTOR * load * slowdown)))
+
+
 # Measuring the machine.
 
 MIN_PROBE_S = 0.12

@@ -1,17 +1,24 @@
 """Measures how long a busy machine keeps a run waiting, so that the system under test is not blamed for it.
 
 `DelayMonitor` has two sources. The runner's timers tell it how late they fire. And Linux counts, in `schedstat`, how
-long each thread has waited for a CPU, so the nodes need not help. On other systems only the timers are measured.
+long each thread has run and how long it has waited for a CPU, so the nodes need not help. On other systems only the
+timers are measured.
+
+The time on a CPU tells who is to blame. A run is *saturated* if its own processes use nearly all that they can get.
+Each of their waits may then be short, while their queues grow without a limit.
 
 All times are on the clock of the experiment, which passes `slowdown` times slower than real time (see `cpu_probe.py`).
 """
 
 import os
+from collections import deque
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 import trio
 
+from chaosctl.node.messages import RUNNER
+from chaosctl.support.machine import core_count
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 EPOLL_ROUNDING_NS = NS_PER_MS
@@ -19,6 +26,15 @@ EPOLL_ROUNDING_NS = NS_PER_MS
 
 WINDOW_S = 0.05
 """Time over which waits are added up. Several short waits delay an answer as much as a long one."""
+
+SATURATED_SHARE = 0.8
+"""A CPU or a thread that has work for this share of the time is saturated, because work arrives in bursts."""
+
+SATURATION_WINDOWS = 8
+"""Saturation must last for this many windows. An election, or a node that catches up, may use all CPUs for a moment."""
+
+MIN_STARVED_SHARE = 0.25
+"""A saturated thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
 
 MAX_WATCHED_THREADS = 4
 """Per process. To read the counters of hundreds of threads would itself delay the run."""
@@ -33,6 +49,29 @@ class Stall(NamedTuple):
     length_ns: int
 
 
+class CpuTime(NamedTuple):
+    """How long a thread has run, and how long it has waited for a CPU, in real time."""
+
+    ran_ns: int
+    waited_ns: int
+
+
+class Saturation(NamedTuple):
+    """A time in which the run's own processes needed more CPU than there was."""
+
+    stall: Stall
+    load: float
+    """How many threads wanted each core, on average; at least 1. It estimates how much slower the run must be."""
+
+
+class _Window(NamedTuple):
+    """The CPU time of all processes between two samples. Only `start_ns` is not in real time."""
+
+    start_ns: int
+    total: CpuTime
+    runner_ran_ns: int
+
+
 class MachineDelay(NamedTuple):
     """Summary of the machine's delays during a part of a run."""
 
@@ -43,18 +82,26 @@ class MachineDelay(NamedTuple):
     """Mean lateness of the runner's timers."""
     stalls: tuple[Stall, ...] = ()
     """The longest stall in each window of `WINDOW_S`."""
+    saturations: tuple[Saturation, ...] = ()
 
 
 class DelayMonitor:
     """Collects the delays of the runner and the nodes."""
 
     def __init__(self, slowdown: float, now_ns: Callable[[], int]) -> None:
+        self.pids_by_name: Callable[[], Mapping[str, int]] = dict
+        """Returns the processes to sample."""
         self._now_ns = now_ns
         self._slowdown = slowdown
         self._rounding_ns = EPOLL_ROUNDING_NS / slowdown
-        self._last_sample_by_thread: dict[str, int] = {}
+        self._core_count = core_count()
+        self._last_sample_ns = now_ns()
+        self._last_sample_by_thread: dict[str, CpuTime] = {}
 
         # Since the last `take`.
+        self._backlog_ns_by_thread: dict[str, int] = {}
+        self._windows: deque[_Window] = deque(maxlen=SATURATION_WINDOWS)
+        self._saturations: list[Saturation] = []
         self._longest_stall_by_window: dict[int, Stall] = {}
         self._longest_ns_by_process: dict[str, int] = {}
         self._total_lateness_ns = 0.0
@@ -62,10 +109,14 @@ class DelayMonitor:
 
     def take(self) -> MachineDelay:
         """Return the delays since the last call, and reset them."""
+        self.sample()  # Otherwise the next window would include waits from before this call.
         process, longest_ns = max(self._longest_ns_by_process.items(), key=lambda item: item[1], default=("", 0))
         mean_ns = round(self._total_lateness_ns / max(1, self._timer_count))
-        delay = MachineDelay(process, longest_ns, mean_ns, stalls=self.peek_stalls())
+        delay = MachineDelay(process, longest_ns, mean_ns, self.peek_stalls(), tuple(self._saturations))
 
+        self._backlog_ns_by_thread.clear()
+        self._windows.clear()
+        self._saturations.clear()
         self._longest_stall_by_window.clear()
         self._longest_ns_by_process.clear()
         self._total_lateness_ns = 0.0
@@ -75,6 +126,10 @@ class DelayMonitor:
     def peek_stalls(self) -> tuple[Stall, ...]:
         """Return `MachineDelay.stalls` so far, without a reset."""
         return tuple(self._longest_stall_by_window.values())
+
+    def is_saturated(self) -> bool:
+        """Return whether the run has been saturated since the last `take`."""
+        return bool(self._saturations)
 
     def record_timer(self, late_ns: int) -> None:
         """Add a timer's lateness to the mean, without the part that epoll's rounding explains."""
@@ -94,35 +149,71 @@ class DelayMonitor:
             if longest is None or delay_ns > longest.length_ns:
                 self._longest_stall_by_window[window] = Stall(now_ns - delay_ns, delay_ns)
 
-    async def watch(self, pids_by_name: Callable[[], Mapping[str, int]]) -> None:
-        """Sample the CPU waits of these processes once per window, until cancelled."""
+    async def watch(self) -> None:
+        """Sample the CPU times of the processes once per window, until cancelled."""
         while True:
             await trio.sleep(WINDOW_S * self._slowdown)
-            for name, pid in pids_by_name().items():
-                self._sample(name, pid)
+            self.sample()
 
-    def _sample(self, name: str, pid: int) -> None:
-        """Record how long each thread of a process has waited for a CPU since the last sample."""
-        for thread, waited_ns in _wait_ns_by_thread(pid).items():
-            before_ns = self._last_sample_by_thread.get(thread, waited_ns)
-            self._last_sample_by_thread[thread] = waited_ns
-            self.record_delay(name, round((waited_ns - before_ns) / self._slowdown))
+    def sample(self) -> None:
+        """Record how long each thread has run and waited since the last sample."""
+        start_ns, self._last_sample_ns = self._last_sample_ns, self._now_ns()
+        real_ns = (self._last_sample_ns - start_ns) * self._slowdown
+        ran_ns = waited_ns = runner_ran_ns = 0
+        for name, pid in self.pids_by_name().items():
+            for thread, now in cpu_times(pid).items():
+                before = self._last_sample_by_thread.get(thread, now)
+                self._last_sample_by_thread[thread] = now
+                used = CpuTime(now.ran_ns - before.ran_ns, now.waited_ns - before.waited_ns)
+                self._record_wait(name, thread, used, real_ns)
+                ran_ns += used.ran_ns
+                waited_ns += used.waited_ns
+                if name == RUNNER:
+                    runner_ran_ns += used.ran_ns
+
+        self._windows.append(_Window(start_ns, CpuTime(ran_ns, waited_ns), runner_ran_ns))
+        if len(self._windows) == SATURATION_WINDOWS:
+            self._record_saturation()
+
+    def _record_wait(self, process: str, thread: str, used: CpuTime, real_ns: float) -> None:
+        """Record a thread's wait in one window. Its waits add up for as long as it does not catch up with its work."""
+        delay_ns = round(used.waited_ns / self._slowdown)
+        backlog_ns = self._backlog_ns_by_thread.pop(thread, 0)
+        never_rested = used.ran_ns + used.waited_ns > SATURATED_SHARE * real_ns
+        if never_rested and used.waited_ns > MIN_STARVED_SHARE * real_ns:
+            delay_ns += backlog_ns
+            self._backlog_ns_by_thread[thread] = delay_ns
+        self.record_delay(process, delay_ns)
+
+    def _record_saturation(self) -> None:
+        """Record the last windows if they used up all cores, or the one core that the runner's thread can use."""
+        start_ns = self._windows[0].start_ns
+        length_ns = self._last_sample_ns - start_ns
+        one_core_ns = length_ns * self._slowdown
+        all_cores_ns = one_core_ns * self._core_count
+        ran_ns = sum(window.total.ran_ns for window in self._windows)
+        waited_ns = sum(window.total.waited_ns for window in self._windows)
+        runner_ran_ns = sum(window.runner_ran_ns for window in self._windows)
+        if ran_ns > SATURATED_SHARE * all_cores_ns or runner_ran_ns > SATURATED_SHARE * one_core_ns:
+            load = max(1, (ran_ns + waited_ns) / all_cores_ns)
+            self._saturations.append(Saturation(Stall(start_ns, length_ns), load))
+            self._windows.clear()
 
 
 def cpu_wait_ns(pid: int) -> int:
     """Return the longest total CPU wait among a process's threads, or 0 without `schedstat`."""
-    return max(_wait_ns_by_thread(pid).values(), default=0)
+    return max((time.waited_ns for time in cpu_times(pid).values()), default=0)
 
 
-def _wait_ns_by_thread(pid: int) -> dict[str, int]:
-    """Return how long each thread of a process has waited for a CPU since it started, in real time."""
+def cpu_times(pid: int) -> dict[str, CpuTime]:
+    """Return the times of each thread of a process since it started, by the thread's ID."""
     threads_folder = f"/proc/{pid}/task"
-    waits = {}
+    times = {}
     try:
         for thread in os.listdir(threads_folder)[:MAX_WATCHED_THREADS]:
             with open(f"{threads_folder}/{thread}/schedstat", "rb", buffering=0) as file:
-                # The fields are: time on a CPU, time spent waiting for one, and the number of turns.
-                waits[thread] = int(file.read(MAX_SCHEDSTAT_BYTES).split()[1])
-    except (OSError, IndexError, ValueError):
+                ran_ns, waited_ns, _turns = file.read(MAX_SCHEDSTAT_BYTES).split()
+            times[thread] = CpuTime(int(ran_ns), int(waited_ns))
+    except (OSError, ValueError):
         pass  # The process has exited, or this kernel has no `schedstat`.
-    return waits
+    return times

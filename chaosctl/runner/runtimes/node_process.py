@@ -28,6 +28,7 @@ from chaosctl.node.incarnation import Backends
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.scheduler import TaskFunction, WaitQueue
+from chaosctl.runner.runtimes.pipes import read_chunks
 from chaosctl.support.error_messages import node_exit_line
 from chaosctl.support.errors import NODE_EXIT_PREFIX, BadInput, ExitCode
 from chaosctl.support.extensions import BACKENDS
@@ -39,7 +40,6 @@ STDOUT = 1
 NODE_TASK = "node"
 """The name of the node's own tasks, unlike those that read its input and write its output."""
 
-READ_BYTES = 1 << 16
 MAX_INPUT_LINE_BYTES = 8 << 20
 """The node exits with an error if it reads a longer line."""
 
@@ -249,10 +249,10 @@ class PointCounters:
 
 
 class SqliteDisk:
-    """Implements `node.host.Disk` with `store.sqlite` in `directory`. The first commit creates the file.
+    """Implements `node.host.Disk` with `store.sqlite` in `directory`.
 
     A node keeps its writes in memory until it *syncs* them. Only then do they reach SQLite, so SIGKILL loses exactly
-    what a power cut would.
+    what a power cut would. SQLite itself calls no fsync, because SIGKILL loses nothing that the kernel has.
 
     Syncs are numbered from 1. The `undo` table holds the values that the latest syncs replaced, with NULL for a key
     that was new. The `lose-tail` fault uses it to imitate a disk that loses confirmed writes.
@@ -260,14 +260,11 @@ class SqliteDisk:
 
     def __init__(self, directory: Path, slowdown: float = 1.0) -> None:
         self._slowdown = slowdown
-        self._path = directory / "store.sqlite"
-        self._db = _open(self._path) if self._path.exists() else None
-        self._sync_number = _last_sync_number(self._db) if self._db else 0
+        self._db = _open(directory / "store.sqlite")  # Already now, or the first sync would take many times as long.
+        self._sync_number = _last_sync_number(self._db)
 
     def load(self, lost: int) -> dict[str, bytes]:
         """Permanently undo the last `lost` syncs, and return the contents sorted by key."""
-        if self._db is None:
-            return {}
         with self._db:
             self._db.execute("BEGIN IMMEDIATE")
             for _ in range(min(lost, MAX_LOST_SYNCS)):
@@ -275,22 +272,12 @@ class SqliteDisk:
         return dict(self._db.execute("SELECT key, value FROM store ORDER BY key"))
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
-        """Wait for `seconds`, the latency of the imitated disk, then commit in a thread. Raises OSError on failure."""
+        """Wait for `seconds`, the latency of the imitated disk, then commit. Raises OSError on failure."""
         await trio.sleep(seconds * self._slowdown)
-        await trio.to_thread.run_sync(self._commit, writes)
-
-    def _commit(self, writes: Mapping[str, bytes | None]) -> None:
         save_old_value = "INSERT INTO undo VALUES (?1, ?2, (SELECT value FROM store WHERE key = ?2))"
+        self._sync_number += 1
         try:
-            if self._db is None:
-                self._db = _open(self._path)
-            db = self._db
-            if self._sync_number == 0:
-                # `_open` did not sync the new database file, so a power cut could leave it empty. SQLite would then
-                # discard the write-ahead log, and this commit with it. A checkpoint syncs the file.
-                db.execute("PRAGMA wal_checkpoint")
-            self._sync_number += 1
-            with db:
+            with self._db as db:
                 db.execute("BEGIN IMMEDIATE")
                 db.executemany(save_old_value, [(self._sync_number, key) for key in writes])
                 _apply(db, writes)
@@ -309,13 +296,12 @@ class SqliteDisk:
 async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
     """Yield lines without their newlines until end of file. Raises BadInput if a line is too long."""
     rest = b""
-    async with trio.lowlevel.FdStream(os.dup(descriptor)) as stream:
-        while chunk := await stream.receive_some(READ_BYTES):
-            *lines, rest = (rest + chunk).split(b"\n")
-            for line in lines:
-                yield line
-            if len(rest) > MAX_INPUT_LINE_BYTES:
-                raise BadInput(f"stdin: a line is longer than {MAX_INPUT_LINE_BYTES >> 20} MiB")
+    async for chunk in read_chunks(descriptor):
+        *lines, rest = (rest + chunk).split(b"\n")
+        for line in lines:
+            yield line
+        if len(rest) > MAX_INPUT_LINE_BYTES:
+            raise BadInput(f"stdin: a line is longer than {MAX_INPUT_LINE_BYTES >> 20} MiB")
 
 
 def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
@@ -361,15 +347,14 @@ def _error_messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
 
 
 def _open(path: Path) -> sqlite3.Connection:
-    """Open the database, and create it if necessary."""
-    # Commits never overlap, but trio may run each in a different thread.
-    db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-    # Creating the tables durably would take eight fsyncs. Losing empty tables is harmless,
-    # and the first commit syncs the file before it writes.
-    db.execute("PRAGMA synchronous = OFF")
-    db.execute("PRAGMA journal_mode = WAL")
-    db.executescript(_SCHEMA)
-    db.execute("PRAGMA synchronous = FULL")
+    """Open the database, and create it if necessary. Raises OSError on failure."""
+    try:
+        db = sqlite3.connect(path, isolation_level=None)
+        db.execute("PRAGMA synchronous = OFF")
+        db.execute("PRAGMA journal_mode = WAL")
+        db.executescript(_SCHEMA)
+    except sqlite3.Error as failure:
+        raise OSError(errno.EIO, str(failure)) from failure
     return db
 
 

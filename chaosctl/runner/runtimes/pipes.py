@@ -37,6 +37,7 @@ class Outbox:
         self._recent_writes: deque[bytes] = deque()  # A copy of all that can still be in the pipe.
         self._recent_write_bytes = 0
         self._has_lines = trio.Event()
+        self._idle_descriptor: int | None = None  # Set while the task of `write_to` has nothing to do.
 
     def put(self, line: bytes) -> bool:
         """Queue a line; False if the queue is full."""
@@ -44,7 +45,14 @@ class Outbox:
             return False
         self._queue.append(line)
         self._queue_bytes += len(line)
-        self._has_lines.set()
+        # Waking the task costs several times as much as the write, so it gets only what does not fit into the pipe.
+        if self._idle_descriptor is not None:
+            self._unwritten = self._take_batch()
+            with contextlib.suppress(OSError):  # The task will meet the same error, and handle it.
+                self._write_some(self._idle_descriptor)
+            if self._unwritten:
+                self._idle_descriptor = None
+                self._has_lines.set()
         return True
 
     async def write_to(self, descriptor: int) -> None:
@@ -52,10 +60,14 @@ class Outbox:
         while True:
             if not self._queue:
                 self._has_lines = trio.Event()  # A trio event cannot be cleared, so we replace it.
-                await self._has_lines.wait()
+                self._idle_descriptor = descriptor
+                try:
+                    await self._has_lines.wait()
+                finally:
+                    self._idle_descriptor = None
             else:
                 await trio.lowlevel.checkpoint()
-            self._unwritten = self._take_batch()
+                self._unwritten = self._take_batch()
             try:
                 await self._write_all(descriptor)
             except (BrokenPipeError, ConnectionResetError):
@@ -81,12 +93,14 @@ class Outbox:
     async def _write_all(self, descriptor: int) -> None:
         while self._unwritten:
             try:
-                count = os.write(descriptor, self._unwritten)
+                self._write_some(descriptor)
             except BlockingIOError:
                 await trio.lowlevel.wait_writable(descriptor)
-            else:
-                self._remember_written(self._unwritten[:count])
-                self._unwritten = self._unwritten[count:]
+
+    def _write_some(self, descriptor: int) -> None:
+        count = os.write(descriptor, self._unwritten)
+        self._remember_written(self._unwritten[:count])
+        self._unwritten = self._unwritten[count:]
 
     def _remember_written(self, data: bytes) -> None:
         """Keep at least the last `PIPE_BYTES` that were written, for `count_unread_lines`.
@@ -101,9 +115,12 @@ class Outbox:
 
 
 async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:
-    """Yield the data of a pipe until end of file."""
+    """Yield the data of a pipe or a file until end of file."""
     while True:
-        await trio.lowlevel.wait_readable(descriptor)
+        try:
+            await trio.lowlevel.wait_readable(descriptor)
+        except PermissionError:  # epoll refuses a regular file, which is always readable.
+            await trio.lowlevel.checkpoint()
         data = os.read(descriptor, CHUNK_BYTES)
         if not data:
             return

@@ -95,7 +95,8 @@ class Processes:
         self._nursery = await self._nursery_context.__aenter__()
         self._nursery.start_soon(self._timers.run)
         if self._watches_nodes:
-            self._nursery.start_soon(self._timers.delays.watch, lambda: self.root_pids() | {RUNNER: os.getpid()})
+            self._timers.delays.pids_by_name = lambda: self.root_pids() | {RUNNER: os.getpid()}
+            self._nursery.start_soon(self._timers.delays.watch)
         self._nursery.start_soon(self._channel.write_orders)
         self._nursery.start_soon(self._channel.read_reports, self._on_started, self._on_exited)
         return self
@@ -172,6 +173,9 @@ class Processes:
 
     def peek_stalls(self) -> tuple[Stall, ...]:
         return self._timers.delays.peek_stalls()
+
+    def is_saturated(self) -> bool:
+        return self._timers.delays.is_saturated()
 
     def kept_waiting_ns(self, node: str) -> int:
         """Return the time that the node has spent waiting for its start and for a CPU."""

@@ -87,6 +87,9 @@ class Runtime(Protocol):
     def peek_stalls(self) -> tuple[Stall, ...]:
         """Return `MachineDelay.stalls` since the last `take_delay`, without a reset."""
 
+    def is_saturated(self) -> bool:
+        """Return whether our own processes have needed more CPU than there is, since the last `take_delay`."""
+
     def kept_waiting_ns(self, node: str) -> int:
         """Return for how much run time the machine kept the node's last incarnation from starting and running."""
 

@@ -141,6 +141,9 @@ class Simulation:
     def peek_stalls(self) -> tuple[Stall, ...]:
         return ()
 
+    def is_saturated(self) -> bool:
+        return False
+
     def kept_waiting_ns(self, node: str) -> int:  # noqa: ARG002 - no simulated node waits for a CPU.
         return 0
 

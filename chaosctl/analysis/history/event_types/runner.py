@@ -413,8 +413,8 @@ class MachineBusy(RunnerEvent):
     """The key that sets this limit, if it is known."""
     shortest_timer_ns: float = 0
     """A shorter delay can only reorder the steps of a script, so it never explains why something is overdue."""
-    resource: str = "machine"
-    """What was busy: "disk" if the longest delay was a sync, and otherwise "machine"."""
+    is_saturated: bool = False
+    """Whether the run's own processes needed more CPU than there is. All of that time then counts as a delay."""
     delays: tuple[tuple[float, float], ...] = ()
     """Start and length of each delay."""
     slowdown_needed: float = 0
@@ -425,7 +425,6 @@ class MessagesLate(RunnerEvent):
     """On average, messages arrived `mean_ns` later than planned."""
 
     mean_ns: float
-    resource: str = "machine"
     slowdown_needed: float = 0
     """As in `MachineBusy`."""
 
