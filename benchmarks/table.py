@@ -24,6 +24,7 @@ SCRIPTS = (
     "simulator",
     "proxy",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
+    "runtimes",
     "swarm",
     "verify",
     "election_timeout",
