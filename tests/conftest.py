@@ -177,7 +177,7 @@ def skip_at_end(disturbance: str) -> bool:
 
 def is_undecided(command: str, exit_code: int, output: str) -> bool:
     """Return whether a command has ended as unknown on a busy machine. If so, see `skip_at_end`."""
-    was_busy = exit_code == ExitCode.UNKNOWN and " was busy: " in " ".join(output.split())
+    was_busy = exit_code == ExitCode.UNKNOWN and bool(re.search(r"was\s+(busy:|saturated)", output))
     return was_busy and skip_at_end(f"The machine was busy: {command}")
 
 

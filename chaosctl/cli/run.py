@@ -119,10 +119,7 @@ def run(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            options = ["--time", SUGGESTED_TIME, *(word for each in overrides for word in ("--set", each))]
-            printer.longer_command = (
-                "" if is_list else run_command(names[0], *mask(options), results=results, command="explore")
-            )
+            printer.longer_command = "" if is_list else _explore_command(names[0], overrides, results)
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(names, overrides) if baseline else {}
         if save_baseline:
@@ -246,6 +243,13 @@ def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) 
     comparison = saved.compare(results)
     write_json(folder / BASELINE_FILE, comparison)
     return comparison.exit_code
+
+
+def _explore_command(name: str, overrides: Sequence[str], results: Path) -> str:
+    options = ["--time", SUGGESTED_TIME]
+    for override in overrides:
+        options += ["--set", override]
+    return run_command(name, *mask(options), results=results, command="explore")
 
 
 def _save_baselines(names: Sequence[str], overrides: Sequence[str]) -> None:

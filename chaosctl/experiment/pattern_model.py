@@ -46,7 +46,7 @@ class DiskTable(Table):
     """The disks of the nodes."""
 
     sync: Duration = 0.0
-    """How long each sync (fsync) takes. On real processes, this time is added to that of the real disk."""
+    """How long each sync (fsync) takes. On real processes too, a node only waits for this time, and calls no fsync."""
 
 
 class CpuTable(Table):

@@ -105,6 +105,9 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     only_in: ClassVar[Mapping[str, Mode]] = {}
     """The options that have an effect only in one mode. An experiment may not change them in any other."""
 
+    reply_timeouts: ClassVar[tuple[str, ...]] = ()
+    """The timeouts that start when the node sends a request. Any other is assumed to wait for a periodic message."""
+
     @classmethod
     def idle_names(cls, given: Mapping[str, Any]) -> list[str]:
         """Return the options that have no effect if an experiment gives these values."""

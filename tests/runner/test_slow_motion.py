@@ -9,14 +9,15 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from chaosctl.analysis.verdict.decide import exit_code_for
+from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.cli import running
 from chaosctl.runner import slow_motion
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.runtimes import cpu_probe
+from chaosctl.runner.runtimes import cpu_probe, delays
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
-from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.conftest import plan_of
@@ -69,7 +70,7 @@ def fake_run(verdict="pass", needs=0, *, is_suspected=False, interrupted=False, 
             as_expected=verdict == expected,
             disturbance="" if is_short else late,
         ),
-        exit_code=ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.PASSED,
+        exit_code=exit_code_for(Verdict(verdict), Verdict(expected)),
         interrupted=interrupted,
     )
 
@@ -117,7 +118,8 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
 
     spy.assert_called_once()
     assert spy.call_args.args[-1] == slowdown
-    notice = f"This machine is busy: running {slowdown} times slower.\n" if slowdown > 1 else ""
+    why = "The steps of workload.script need exact timing" if SCRIPT in overrides else "This machine is busy"
+    notice = f"{why}: running {slowdown} times slower.\n" if slowdown > 1 else ""
     assert capsys.readouterr().err == notice
 
 
@@ -142,7 +144,7 @@ def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdo
     [
         pytest.param([fake_run()], [1], 0, id="undisturbed"),
         pytest.param([fake_run(needs=3)], [1], 0, id="a pass stands"),
-        pytest.param([fake_run(needs=3, expected="fail", is_short=True), fake_run()], [1, 3], 1, id="a hidden bug"),
+        pytest.param([fake_run("unknown", 3, expected="fail"), fake_run()], [1, 3], 1, id="a hidden bug"),
         pytest.param([fake_run("unknown", 3, is_short=True)], [1], 0, id="unknown for another reason"),
         pytest.param([fake_run("unknown", 3), fake_run("unknown", 4), fake_run()], [1, 3, 6], 2, id="until decided"),
         pytest.param([fake_run("unknown", 50), fake_run("unknown", 50)], [1, 20], 1, id="no slower than the limit"),
@@ -179,6 +181,28 @@ def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
     assert slow_motion.slowdown_to_repeat(finished, 1, needs_metrics=True) >= 3
 
 
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.linux
+def test_a_saturated_run_ends_early_and_starts_again_more_slowly(monkeypatch, tmp_path):
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
+    monkeypatch.setattr(delays, "core_count", lambda: 0.001)  # Any work is too much for so little CPU.
+    monkeypatch.setattr(delays, "RESTLESS_SHARE", 0)
+    runs, notices = [], []
+
+    def run_first_only(*arguments):
+        runs.append(fake_run() if runs else run_on_processes(*arguments))
+        return runs[-1]
+
+    monkeypatch.setattr(slow_motion, "run_on_processes", run_first_only)
+    plan = plan_of(EXPERIMENT, overrides=["duration=100s"])
+
+    assert slow_motion.run_slow_enough(plan, tmp_path, notify=notices.append) is runs[1]
+    assert (runs[0].verdict.verdict, runs[0].recording.complete) == ("unknown", False)
+    assert len(notices) == 1
+    assert notices[0].startswith("The CPU was saturated by this run's own 3 nodes and load: repeating it")
+
+
 @pytest.mark.parametrize(("is_short", "slowdown"), [(False, 3), (True, 0)])
 def test_a_pass_is_repeated_for_its_metrics_only_if_they_are_disturbed(is_short, slowdown):
     assert slow_motion.slowdown_to_repeat(fake_run(needs=3, is_short=is_short), 1, needs_metrics=True) == slowdown
@@ -191,6 +215,7 @@ def test_a_pass_is_repeated_for_its_metrics_only_if_they_are_disturbed(is_short,
         ("multi-paxos", "lease='30ms'", 0.08, "election_timeout_min"),
         ("quorum-register", "retry='50ms'", 0.1, "retry"),
         ("ring", "heartbeat='30ms'", 0.03, "hop_timeout"),  # Too short to wait for a heartbeat.
+        ("bully", "heartbeat='20ms'", 0.06, "answer_timeout"),  # It waits for no heartbeat.
         ("failure-detector", "detector='fixed'", 0.23, "suspect"),  # `shift` has no effect.
         ("failure-detector", "detector='nfd-s'", 0.08, "shift"),
     ],
@@ -210,9 +235,9 @@ def test_one_short_gap_in_the_probe_is_no_busy_machine(monkeypatch, gaps_s, is_b
 @pytest.mark.parametrize(
     ("cpu_ms", "sync_ms", "blamed", "delays_ms", "slowdown"),
     [
-        pytest.param(1, 300, ("n2", "disk"), [300], 6, id="a long sync"),
-        pytest.param(290, 300, ("n2", "machine"), [290, 300], 6, id="a sync without a CPU"),
-        pytest.param(30, 0, ("runner", "machine"), [30], 3, id="a short stall"),
+        pytest.param(1, 300, "n2", [300], 6, id="a long sync"),
+        pytest.param(290, 300, "n2", [290, 300], 6, id="a sync without a CPU"),
+        pytest.param(30, 0, "runner", [30], 3, id="a short stall"),
     ],
 )
 def test_stalls_are_recorded_with_their_cause(cpu_ms, sync_ms, blamed, delays_ms, slowdown):
@@ -227,5 +252,5 @@ def test_stalls_are_recorded_with_their_cause(cpu_ms, sync_ms, blamed, delays_ms
     lateness.record_delays(message_count=10_000)
 
     [event] = [call.kwargs for call in journal.event.call_args_list]
-    assert (event["process"], event["resource"]) == blamed
+    assert event["process"] == blamed
     assert (event["delays"], event["slowdown_needed"]) == (tuple(map(stall, delays_ms)), slowdown)

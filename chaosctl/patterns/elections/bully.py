@@ -314,6 +314,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     """Which members may work, and the message delays that the paper assumes."""
 
     only_in: ClassVar = {"tie_breaker": Mode("rule", "majority")}
+    reply_timeouts: ClassVar = ("answer_timeout",)
 
     rule: Literal["majority", "none"] = "majority"
     """"majority": the leader works only while a majority of all members answers it. "none": the algorithm of the paper,

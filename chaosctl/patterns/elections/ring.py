@@ -332,6 +332,8 @@ def rank(name: str) -> tuple[int, str]:
 class RingOptions(DetectorOptions, frozen=True):
     """How often the leader sends its message round the ring, and when members react to silence."""
 
+    reply_timeouts: ClassVar = ("hop_timeout",)
+
     only_in: ClassVar = ONLY_WITH_FIXED
 
     heartbeat: Interval = 0.03

@@ -16,6 +16,7 @@ macOS has neither option. There, `process_tree.py` searches for orphans, and bui
 """
 
 import contextlib
+import ctypes
 import gc
 import importlib
 import os
@@ -32,11 +33,13 @@ import msgspec
 
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
+from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError
 from chaosctl.support.extensions import BACKENDS
+from chaosctl.support.libc import libc
 from chaosctl.support.process_tree import (
     adopt_orphans,
     descendants,
@@ -51,6 +54,10 @@ READ_BYTES = 1 << 16
 
 PRELOADED_MODULES = ("trio", "chaosctl.runner.runtimes.node_process")
 """What every node of a pattern needs. A run of other programs saves the time to import them."""
+
+MADV_POPULATE_WRITE = 23
+MAX_COPIED_BYTES = 16 << 20
+"""Python keeps its objects in smaller regions. A larger one may be reserved by a library, and never be used."""
 
 KILL_POLL_S = 0.001
 KILL_TIMEOUT_S = 5.0
@@ -168,6 +175,9 @@ class SupervisorLoop:
             for descriptor in runner_ends:
                 os.close(descriptor)  # Otherwise the node would never see end of file on its stdin.
             _set_up_child(child_ends, supervisor_pid)
+            # At a restart, this would add to the downtime. A large cluster runs in slow motion, and needs its memory.
+            if start.command is None and start.incarnation == 0 and len(self._unreaped_nodes) < MANY_NODES:
+                _copy_shared_memory()
             return partial(_run_node, start)
 
         with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -249,6 +259,16 @@ def _run_node(start: Start) -> None:
     except OSError as error:
         sys.stderr.write(f"chaosctl: cannot execute {start.command[0]!r}: {error.strerror}\n")
         sys.exit(CANNOT_EXECUTE_STATUS)
+
+
+def _copy_shared_memory() -> None:
+    """Warm up a forked node. Otherwise its first messages wait while Linux copies each page that they touch."""
+    with contextlib.suppress(OSError):  # Only Linux has this file. Before version 5.14, it refuses the advice.
+        for line in Path("/proc/self/maps").read_bytes().splitlines():
+            addresses, permissions = line.split()[:2]
+            start, end = (int(address, 16) for address in addresses.split(b"-"))
+            if permissions == b"rw-p" and end - start <= MAX_COPIED_BYTES:
+                libc().madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), MADV_POPULATE_WRITE)
 
 
 def _preload_pattern(settings: Settings) -> None:

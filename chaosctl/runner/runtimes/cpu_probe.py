@@ -29,6 +29,9 @@ TIMERS_PER_ELECTION = 5
 MAX_ELECTION_SLOWDOWN = 100
 """Largest slowdown that chaosctl chooses at all. A hundred nodes on a busy machine need it to elect a leader."""
 
+SLOWDOWN_PER_LOAD = 0.7
+"""Measured with Raft on two cores: nine nodes had a load of about 4, and a slowdown of 3 left 40 % of the CPU idle."""
+
 MAX_SLOWDOWN = 1000
 """The largest factor that a user can set."""
 
@@ -76,7 +79,8 @@ def slowdown_for(delay_s: float, limit_s: float) -> float:
 
 def slowdown_for_load(load: float, slowdown: float) -> float:
     """Return the slowdown for a run that was saturated at `slowdown`, while `load` threads wanted each core."""
-    return float(min(MAX_SLOWDOWN, math.ceil(SAFETY_FACTOR * load * slowdown)))
+    # The load cannot exceed the number of threads, so it is only a first guess. If that was too low, we double it.
+    return float(min(MAX_SLOWDOWN, max(2 * slowdown, math.ceil(SLOWDOWN_PER_LOAD * load))))
 
 
 # Measuring the machine.

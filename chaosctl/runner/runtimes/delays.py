@@ -4,14 +4,14 @@
 long each thread has run and how long it has waited for a CPU, so the nodes need not help. On other systems only the
 timers are measured.
 
-The time on a CPU tells who is to blame. A run is *saturated* if its own processes use nearly all that they can get.
-Each of their waits may then be short, while their queues grow without a limit.
+The time on a CPU tells who is to blame. A run is *saturated* if its own processes use most of the CPU, and one of
+them never gets to rest. Each wait may then be short, while the queues grow without a limit.
 
 All times are on the clock of the experiment, which passes `slowdown` times slower than real time (see `cpu_probe.py`).
 """
 
 import os
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
@@ -27,14 +27,17 @@ EPOLL_ROUNDING_NS = NS_PER_MS
 WINDOW_S = 0.05
 """Time over which waits are added up. Several short waits delay an answer as much as a long one."""
 
-SATURATED_SHARE = 0.8
-"""A CPU or a thread that has work for this share of the time is saturated, because work arrives in bursts."""
+RESTLESS_SHARE = 0.9
+"""A thread that runs or waits for a CPU for this share of the time does not catch up with its work."""
+
+OWN_SHARE = 0.75
+"""If the run itself uses this share of the CPU, other programs are not to blame for that."""
 
 SATURATION_WINDOWS = 8
 """Saturation must last for this many windows. An election, or a node that catches up, may use all CPUs for a moment."""
 
 MIN_STARVED_SHARE = 0.25
-"""A saturated thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
+"""A restless thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
 
 MAX_WATCHED_THREADS = 4
 """Per process. To read the counters of hundreds of threads would itself delay the run."""
@@ -61,14 +64,14 @@ class Saturation(NamedTuple):
 
     stall: Stall
     load: float
-    """How many threads wanted each core, on average; at least 1. It estimates how much slower the run must be."""
+    """How many threads wanted each core, on average. It estimates how much slower the run must be."""
 
 
 class _Window(NamedTuple):
     """The CPU time of all processes between two samples. Only `start_ns` is not in real time."""
 
     start_ns: int
-    total: CpuTime
+    by_thread: dict[str, CpuTime]
     runner_ran_ns: int
 
 
@@ -159,19 +162,19 @@ class DelayMonitor:
         """Record how long each thread has run and waited since the last sample."""
         start_ns, self._last_sample_ns = self._last_sample_ns, self._now_ns()
         real_ns = (self._last_sample_ns - start_ns) * self._slowdown
-        ran_ns = waited_ns = runner_ran_ns = 0
+        by_thread = {}
+        runner_ran_ns = 0
         for name, pid in self.pids_by_name().items():
             for thread, now in cpu_times(pid).items():
                 before = self._last_sample_by_thread.get(thread, now)
                 self._last_sample_by_thread[thread] = now
                 used = CpuTime(now.ran_ns - before.ran_ns, now.waited_ns - before.waited_ns)
                 self._record_wait(name, thread, used, real_ns)
-                ran_ns += used.ran_ns
-                waited_ns += used.waited_ns
+                by_thread[thread] = used
                 if name == RUNNER:
                     runner_ran_ns += used.ran_ns
 
-        self._windows.append(_Window(start_ns, CpuTime(ran_ns, waited_ns), runner_ran_ns))
+        self._windows.append(_Window(start_ns, by_thread, runner_ran_ns))
         if len(self._windows) == SATURATION_WINDOWS:
             self._record_saturation()
 
@@ -179,7 +182,7 @@ class DelayMonitor:
         """Record a thread's wait in one window. Its waits add up for as long as it does not catch up with its work."""
         delay_ns = round(used.waited_ns / self._slowdown)
         backlog_ns = self._backlog_ns_by_thread.pop(thread, 0)
-        never_rested = used.ran_ns + used.waited_ns > SATURATED_SHARE * real_ns
+        never_rested = used.ran_ns + used.waited_ns > RESTLESS_SHARE * real_ns
         if never_rested and used.waited_ns > MIN_STARVED_SHARE * real_ns:
             delay_ns += backlog_ns
             self._backlog_ns_by_thread[thread] = delay_ns
@@ -191,11 +194,18 @@ class DelayMonitor:
         length_ns = self._last_sample_ns - start_ns
         one_core_ns = length_ns * self._slowdown
         all_cores_ns = one_core_ns * self._core_count
-        ran_ns = sum(window.total.ran_ns for window in self._windows)
-        waited_ns = sum(window.total.waited_ns for window in self._windows)
+        ran_ns = 0
+        wanted_ns: Counter[str] = Counter()  # For how long each thread had work.
+        for window in self._windows:
+            for thread, used in window.by_thread.items():
+                ran_ns += used.ran_ns
+                wanted_ns[thread] += used.ran_ns + used.waited_ns
         runner_ran_ns = sum(window.runner_ran_ns for window in self._windows)
-        if ran_ns > SATURATED_SHARE * all_cores_ns or runner_ran_ns > SATURATED_SHARE * one_core_ns:
-            load = max(1, (ran_ns + waited_ns) / all_cores_ns)
+
+        has_backlog = max(wanted_ns.values(), default=0) > RESTLESS_SHARE * one_core_ns
+        is_own_load = ran_ns > OWN_SHARE * all_cores_ns or runner_ran_ns > OWN_SHARE * one_core_ns
+        if has_backlog and is_own_load:
+            load = wanted_ns.total() / all_cores_ns
             self._saturations.append(Saturation(Stall(start_ns, length_ns), load))
             self._windows.clear()
 

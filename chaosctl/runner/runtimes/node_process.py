@@ -46,6 +46,9 @@ MAX_INPUT_LINE_BYTES = 8 << 20
 MAX_BUFFERED_BYTES = 1 << 20
 """With more pending output than this, the whole node blocks, like any process that writes to a full pipe."""
 
+MAX_HELD_ROUNDS = 6
+"""A node that always has work still writes its output after this many rounds of its tasks. A sync takes four."""
+
 POINT_LINE_BYTES = 256
 """Fixed length of a line in the `points` file: a 10-digit count, a space, and the padded name."""
 
@@ -170,20 +173,24 @@ class TrioScheduler(trio.abc.Instrument):
                 self.has_ended = True
 
 
-class Stdout:
-    """Buffered output. Any task may call `write`, and one task runs `write_forever`."""
+class Stdout(trio.abc.Instrument):
+    """Buffered output. Any task may call `write`, and one task runs `write_forever`.
+
+    Each write to the pipe wakes the runner, which costs more than handling a message. So the lines leave together, when
+    all tasks of the node wait.
+    """
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._buffer = bytearray()
         self._idle_writer = trio.lowlevel.ParkingLot()
+        self._held_rounds = 0
         os.set_blocking(descriptor, False)
 
     def write(self, line: bytes) -> None:
         """Buffer a line. Blocks the event loop if the buffer exceeds `MAX_BUFFERED_BYTES`."""
         self._buffer += line
         self._buffer += b"\n"
-        self._idle_writer.unpark()
         if len(self._buffer) > MAX_BUFFERED_BYTES:
             self.drain(timeout_s=None)
 
@@ -199,23 +206,34 @@ class Stdout:
         while self._buffer and poll.poll(timeout_ms):
             self._write_some()
 
-    async def write_forever(self) -> None:
-        while True:
-            if not self._buffer:
-                await self._idle_writer.park()
-            if not self._write_some():
-                await trio.lowlevel.wait_writable(self._descriptor)
+    def before_io_wait(self, timeout: float) -> None:
+        """Write the buffer if no task is ready, in which case trio passes a timeout above 0."""
+        if not self._buffer or not self._idle_writer:
+            return
+        self._held_rounds += 1
+        if timeout > 0 or self._held_rounds >= MAX_HELD_ROUNDS:
+            self._held_rounds = 0
+            self._write_some()
+            if self._buffer:  # The pipe is full. trio is about to sleep, and only this call wakes it.
+                trio.lowlevel.current_trio_token().run_sync_soon(self._idle_writer.unpark)
 
-    def _write_some(self) -> bool:
-        """Write as much as possible without blocking. Returns False if the pipe is full."""
+    async def write_forever(self) -> None:
+        trio.lowlevel.add_instrument(self)
+        while True:
+            await self._idle_writer.park()
+            while self._buffer:
+                await trio.lowlevel.wait_writable(self._descriptor)
+                self._write_some()
+
+    def _write_some(self) -> None:
+        """Write as much as possible without blocking."""
         try:
             written = os.write(self._descriptor, self._buffer)
         except BlockingIOError:
-            return False
+            return
         except BrokenPipeError:  # The reader has exited, so stdin is about to close too.
             written = len(self._buffer)
         del self._buffer[:written]
-        return True
 
 
 class PointCounters:

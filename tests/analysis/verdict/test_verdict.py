@@ -335,12 +335,36 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
 def test_short_stalls_cause_no_failure_and_are_named_only_if_they_matter(events, expect, verdict):
     run = _served_run(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=80e6 timeout_key=wait shortest_timer_ns=20e6"
-        f" resource=disk delays={_delays_throughout(length_ms=60)}"
+        f" delays={_delays_throughout(length_ms=60)}"
     )
     result = _judge(run, expect, checks=[SAFETY], metrics={"availability": _metric(0.5), "lost-writes": _metric(0)})
     assert result.verdict == verdict
-    named = "The disk was busy: n2 waited 60 ms, which can change the result" if verdict == "unknown" else ""
+    named = "The machine was busy: n2 waited 60 ms, which can change the result" if verdict == "unknown" else ""
     assert result.disturbance.partition(".")[0] == named
+
+
+@pytest.mark.parametrize("event", [ONE_STALL, LATE, RATE_NOT_KEPT], ids=["stall", "late", "rate"])
+@pytest.mark.parametrize("violates", [[], [SAFETY]])
+def test_a_disturbed_run_that_misses_its_expected_bug_is_unknown(event, violates):
+    run = _served_run(ONE_LEADER, leader_event="became_leader").events(event)
+    result = _judge(run, ExpectTable(verdict="fail", violates=violates), checks=[SAFETY])
+    assert (result.verdict, result.exit_code) == ("unknown", 4)
+
+
+@pytest.mark.parametrize(("allowed_ms", "verdict"), [(80, "pass"), (20, "unknown")])
+def test_a_wait_hides_unavailability_only_if_a_timeout_could_expire(allowed_ms, verdict):
+    run = _served_run(ONE_LEADER, pattern="raft").events(
+        f"!runner machine_busy process=n2 delay_ns=34e6 timeout_ns={allowed_ms}e6 timeout_key=wait delays=[[5e8,34e6]]"
+    )
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.999)])
+    assert _judge(run, expect, metrics={"availability": _metric(1)}).verdict == verdict
+
+
+def test_saturation_is_not_blamed_on_the_machine():
+    run = _served_run(ONE_LEADER).events(f"{ONE_STALL} is_saturated=true slowdown_needed=3; {LATE}; {RATE_NOT_KEPT}")
+    disturbance = _judge(run).disturbance
+    assert disturbance.startswith("The CPU was saturated by this run's own")
+    assert disturbance.endswith("--slowdown 3`.")
 
 
 def test_no_absurd_slowdown_is_advised():

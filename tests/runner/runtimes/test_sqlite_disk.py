@@ -62,24 +62,3 @@ async def test_a_failed_commit_raises_os_error_and_rolls_back(tmp_path):
     with pytest.raises(OSError, match="undo"):
         await disk.commit({"a": b"2"}, seconds=0)
     assert other.execute("SELECT value FROM store").fetchall() == [(b"1",)]
-
-
-async def test_the_schema_is_in_the_main_file_after_the_first_commit(tmp_path):
-    await disk_after(tmp_path, {"a": b"1"})
-    copy = tmp_path / "alone"  # Without the WAL, which SQLite discards if the main file is empty.
-    copy.write_bytes((tmp_path / "store.sqlite").read_bytes())
-    assert sqlite3.connect(copy).execute("SELECT name FROM sqlite_master ORDER BY name").fetchall() == [
-        ("store",),
-        ("undo",),
-    ]
-
-
-async def test_an_unused_disk_creates_no_file(tmp_path):
-    assert SqliteDisk(tmp_path).load(lost=1) == {}
-    assert list(tmp_path.iterdir()) == []
-
-
-async def test_full_sync_is_restored_after_creating_the_schema(tmp_path):
-    disk = await disk_after(tmp_path, {"a": b"1"})
-    assert disk._db.execute("PRAGMA synchronous").fetchone() == (2,)  # FULL
-    assert disk._db.execute("PRAGMA journal_mode").fetchone() == ("wal",)

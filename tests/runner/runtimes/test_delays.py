@@ -1,0 +1,54 @@
+"""The CPU times of a run's processes tell a busy machine from a run that saturates it by itself."""
+
+import pytest
+
+from chaosctl.runner.runtimes import delays
+from chaosctl.runner.runtimes.delays import CpuTime, DelayMonitor
+from chaosctl.support.units import NS_PER_MS
+
+WINDOW_MS = 50
+NODES = ("n1", "n2", "n3", "n4")
+
+
+@pytest.fixture
+def watched(monkeypatch):
+    """Return the delays of processes on two cores that run and wait for so many milliseconds in each window."""
+
+    def watch(times_ms, window_count=10):
+        window = 0
+
+        def cpu_times(name):
+            return {name: CpuTime(*(window * each * NS_PER_MS for each in times_ms[name]))}
+
+        monkeypatch.setattr(delays, "cpu_times", cpu_times)
+        monkeypatch.setattr(delays, "core_count", lambda: 2)
+        monitor = DelayMonitor(1, lambda: window * WINDOW_MS * NS_PER_MS)
+        monitor.pids_by_name = lambda: {name: name for name in times_ms}
+        monitor.take()
+        while window < window_count:
+            window += 1
+            monitor.sample()
+        return monitor.take()
+
+    return watch
+
+
+def test_four_nodes_that_always_want_two_cores_saturate_them_twice_over(watched):
+    [saturation] = watched(dict.fromkeys(NODES, (25, 25))).saturations
+    assert saturation.load == 2
+
+
+def test_a_burst_is_no_saturation(watched):
+    assert not watched(dict.fromkeys(NODES, (25, 25)), window_count=3).saturations
+
+
+@pytest.mark.parametrize(("process", "is_saturated"), [("runner", True), ("n1", False)])
+def test_one_core_limits_the_runner_but_does_not_excuse_a_node_that_spins(watched, process, is_saturated):
+    delay = watched({process: (49, 1)})
+    assert (bool(delay.saturations), delay.longest_ns) == (is_saturated, NS_PER_MS)
+
+
+@pytest.mark.parametrize(("waited_ms", "longest_ms"), [(20, 20), (40, 400)])
+def test_waits_for_other_programs_add_up_only_while_a_node_cannot_catch_up(watched, waited_ms, longest_ms):
+    delay = watched(dict.fromkeys(NODES, (10, waited_ms)))
+    assert (delay.saturations, delay.longest_ns) == ((), longest_ms * NS_PER_MS)
