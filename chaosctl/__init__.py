@@ -34,7 +34,7 @@ _NAMES_BY_MODULE = {
     "analysis.history.records": ["Operation"],
     "analysis.checks.check": ["Timing"],
     "analysis.checks.needs": ["CompleteRun", "KnownQuorum", "MessageLog", "Reported", "Sent", "Succeeded"],
-    "analysis.verdict.result": ["CheckResult", "Evidence", "overdue", "passed", "untested", "violated"],
+    "analysis.verdict.result": ["CheckResult", "Evidence", "Harm", "overdue", "passed", "untested", "violated"],
     "analysis.history.files.measurements": ["MeasuredValue"],
     "analysis.metrics.metric": ["Observed"],
     "runner.workloads.workload": ["Invocation", "Outcome", "Workload"],

@@ -11,6 +11,7 @@ from chaosctl.analysis.history.records import Operation as Operation
 from chaosctl.analysis.metrics.metric import Observed as Observed
 from chaosctl.analysis.verdict.result import CheckResult as CheckResult
 from chaosctl.analysis.verdict.result import Evidence as Evidence
+from chaosctl.analysis.verdict.result import Harm as Harm
 from chaosctl.analysis.verdict.result import overdue as overdue
 from chaosctl.analysis.verdict.result import passed as passed
 from chaosctl.analysis.verdict.result import untested as untested

@@ -105,6 +105,9 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     only_in: ClassVar[Mapping[str, Mode]] = {}
     """The options that have an effect only in one mode. An experiment may not change them in any other."""
 
+    allows_any_quorums: ClassVar[bool] = False
+    """Whether an experiment may choose `quorums` that do not overlap, to see what that costs."""
+
     reply_timeouts: ClassVar[tuple[str, ...]] = ()
     """The timeouts that start when the node sends a request. Any other is assumed to wait for a periodic message."""
 
@@ -116,6 +119,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     def quorums(self, usual: int) -> tuple[int, int]:
         """Return the quorum sizes for an election and for a decision (Paxos: phases 1 and 2), by default `usual`."""
         return usual, usual
+
+    def uses_quorum(self) -> bool:
+        """Return False if these options let a group work without the `quorum` of its pattern."""
+        return True
 
     def minority_serving_s(self) -> float:
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""

@@ -28,7 +28,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
-from chaosctl.analysis.metrics import INTERNAL_WORK, METRICS
+from chaosctl.analysis.metrics import HARM, INTERNAL_WORK, METRICS
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
@@ -49,10 +49,13 @@ IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folde
 COMPARABLE_KEYS = ("system", "expect")
 
 DEFAULT_TOLERANCE = 0.05
-"""How much worse a median may get. This is absolute for shares, and otherwise relative to the baseline.
+"""How much worse a median may get, relative to the baseline. Of an availability, the share that fails counts.
 
-An availability of 0.90 may fall to 0.85, and a latency of 200 ms may rise to 210 ms.
+A latency of 200 ms may rise to 210 ms. An availability of 80 % may fall to 79 %, and one of 100 % only by chance.
 """
+
+ANSWERS = ("verdict", *HARM, "downtime", "availability")
+"""What a reader wants to know first, in that order."""
 
 EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
@@ -62,7 +65,8 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
     """Run an experiment with the seeds of its baseline, and report the changes. `file` is what the user called it."""
     saved_plan = plan_of(SeedJob(before.experiment, seed=0))
     experiment.code.activate()
-    edits = list(_edits(saved_plan, make_plan(experiment, seed=0)))
+    plan = make_plan(experiment, seed=0)
+    edits = list(_edits(saved_plan, plan))
     comparison = BaselineComparison(experiment=experiment.name, file=file, worse=0, changes=[], edits=edits)
     comparison.is_closed_loop = experiment.is_closed_loop
     if not all(edit.is_comparable for edit in edits):
@@ -77,6 +81,8 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
 
     simulate = partial(simulate_seeds, experiment, workers=workers)
     changes = measure_changes(replace(before, metrics=kept), experiment, simulate, is_edited=bool(edits))
+    has_quorum = plan.describe_run(load_end_ns=0, end_ns=0, is_simulated=True).has_quorum
+    changes = [replace(change, has_quorum=has_quorum) for change in changes]
     return replace(comparison, worse=len({change.what for change in changes if change.is_worse}), changes=changes)
 
 
@@ -146,7 +152,7 @@ def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple
 def find_changes(
     before: Baseline, now: Baseline, tolerance: float | None, named: Collection[str] = ()
 ) -> list[BaselineChange]:
-    """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size."""
+    """Compare two baselines over the seeds of `now`. Regressions come first, then by `_importance` and size."""
     if tolerance is None:
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
@@ -156,7 +162,7 @@ def find_changes(
         if change.is_worse and change.what in INTERNAL_WORK and change.what not in named:
             change.is_worse, change.is_internal = False, True
     changes = [*_verdict_changes(before, now), *filter(None, metric_changes)]
-    return sorted(changes, key=lambda change: (not change.is_worse, -_relative_size(change)))
+    return sorted(changes, key=lambda change: (not change.is_worse, _importance(change), -_relative_size(change)))
 
 
 def _verdict_changes(before: Baseline, now: Baseline) -> Iterator[BaselineChange]:
@@ -234,7 +240,8 @@ def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: 
     change = replace(change, seed=worst_seed, seed_before=old[worst_seed], seed_now=new[worst_seed])
 
     old_median, new_median = median(old.values()), median(new.values())
-    allowed = tolerance if change.unit == "share" else tolerance * abs(old_median)
+    is_share_of_successes = change.unit == "share" and sign < 0
+    allowed = tolerance * (1 - old_median if is_share_of_successes else abs(old_median))
     if sign * (new_median - old_median) <= allowed + EPSILON or 0 < new_median <= change.upper_bounds[0]:
         return change
 
@@ -270,6 +277,11 @@ def _judge_lower_bounds(change: BaselineChange, old: set[int], new: set[int], al
 def _are_more_worse(worse_count: int, better_count: int, alpha: float) -> bool:
     """Return whether significantly more seeds have got worse than better. This is the sign test."""
     return signed_rank_p_value([1] * worse_count + [-1] * better_count) <= alpha
+
+
+def _importance(change: BaselineChange) -> int:
+    """Return the place of a change in the list, in which what clients suffer comes before how the system works."""
+    return ANSWERS.index(change.what) if change.what in ANSWERS else len(ANSWERS)
 
 
 def _relative_size(change: BaselineChange) -> float:

@@ -29,7 +29,7 @@ from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.file_points import describe_point
 from chaosctl.node.seeds import random_stream
-from chaosctl.reports.details.harm import blamed_faults
+from chaosctl.reports.details.aftermath import blamed_faults
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.steps import ineffective_faults

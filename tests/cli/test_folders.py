@@ -1,6 +1,10 @@
 """A folder stands for all experiments in it, and none is left out in silence."""
 
 import json
+import signal
+import subprocess
+import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -9,6 +13,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.support.errors import BadInput
 from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+from tests.conftest import HANG_TIMEOUT_S
 
 
 def chaosctl(words):
@@ -52,3 +57,21 @@ def test_a_folder_without_experiments_is_an_error_also_in_junit():
     assert is_red(chaosctl("report --junit junit.xml").stdout.strip())
     result = chaosctl("validate --json chaos good.toml")
     assert (result.exit_code, [json.loads(line)["valid"] for line in result.stdout.splitlines()]) == (2, [False, True])
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_simulations_run_side_by_side_and_ctrl_c_keeps_what_they_have_recorded():
+    endless = 'duration = "1h"\nsystem.pattern = "raft"'
+    write({"chaos/a.toml": endless, "chaos/b.toml": endless, "chaos/c.toml": endless})
+    on_two_cores = "from chaosctl.runner import parallel; parallel.core_count = lambda: 2"
+    program = f"{on_two_cores}; from chaosctl.__main__ import main; main()"
+    with subprocess.Popen([sys.executable, "-c", program, "run", "--simulate", "chaos"]) as command:
+        try:
+            while command.poll() is None and len(list(Path("results").glob("*/latest/history.jsonl"))) < 2:
+                time.sleep(0.05)
+            command.send_signal(signal.SIGINT)
+            assert command.wait(HANG_TIMEOUT_S) == 130
+        finally:
+            command.kill()
+    assert sorted(file.parts[1] for file in Path("results").glob("*/latest/verdict.json")) == ["a", "b"]

@@ -4,6 +4,7 @@ Each test builds the recording of a service by hand, with times in milliseconds,
 """
 
 import io
+import re
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.experiment.promises import promised_checks
+from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import screen
@@ -223,3 +225,28 @@ def test_a_threshold_that_was_missed_before_the_fault_does_not_blame_it(store):
     builder = RunBuilder().call(100, 50).call(1100, 50).fault(1000, 2000, targets=["n1"])
     missed = {"metric": "latency-p50", "max": 10, "value": 50, "result": "fail"}
     assert "n1" not in summary_of(store(builder, {"verdict": "fail", "thresholds": [missed]})).fault.text
+
+
+STALE_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1"
+ALL_GONE = "5000 n1 r; 5100 n2 r; end n1 r; end n2 r"
+
+
+def answers(run):
+    """Return the harm and the names of its faults, as the first screen has them."""
+    rows = [row for row in summary_of(run).rows if row.name in ("consistency", "fault")]
+    return [re.findall(r"([\w-]+): ", row.value) if row.name == "fault" else row.value.split()[-1] for row in rows]
+
+
+@pytest.mark.parametrize("later", ["2500 n1 r2", "2500 n1 w3; 2600 n2 r3"], ids=["read again", "overwritten"])
+def test_a_stale_read_does_not_date_a_loss(judged, later):
+    run = judged(with_faults(history(service(), f"{STALE_IN_PARTITION}; {later}; {ALL_GONE}")))
+    assert answers(run) == ["lost", ["crash-all"], "stale", ["split"]]
+    evidence = {each.name: " ".join(each.lines()) for each in explain_checks(run)}
+    assert "n1 answered a read without it at 5.005 s" in evidence["lost-writes"]
+    assert "n2 answered a read without it at 1.305 s" in evidence["stale-reads"]
+
+
+def test_a_loss_that_no_read_can_date_has_candidates(judged):
+    run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
+    assert answers(run)[-1] == ["split", "crash-all"]
+    assert summary_of(run).fault.note == "any or all of these 2 faults"

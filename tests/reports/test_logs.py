@@ -42,8 +42,7 @@ def logged(store, lines, *, at_ms=4000, blamed=(), **check):
 
 
 def quoted(run):
-    quotes = quotes_of(run)
-    return [quote.text for quote in quotes.in_order()] if quotes else []
+    return [quote.text for quotes in quotes_of(run) for quote in quotes.in_order()]
 
 
 def printed(render, run, **options):
@@ -77,7 +76,7 @@ def test_a_rare_line_outranks_retries_and_lines_from_before_the_faults(store):
     words = ("alpha one", "beta two", "gamma three", "delta four", "epsilon five")
     banners = [(at_ms, "n1", text) for text in words for at_ms in (-500, 3900)]
     retries = [(at_ms, "n3", text.upper()) for text in words for at_ms in range(3100, 3900, 100)]
-    quotes = quotes_of(logged(store, [*banners, *retries, CAUSE]))
+    [quotes] = quotes_of(logged(store, [*banners, *retries, CAUSE]))
     assert quotes.ranked[0].text == CAUSE[2]
     assert "4 of 11 unusual lines" in quotes.heading()
 

@@ -9,13 +9,10 @@ import re
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.checks import CLASSES
-from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.tables import metric_table
 from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.html import page
-from chaosctl.reports.summary.answers import HARMS_OF_WORKLOAD, OTHER_HARMS
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
@@ -41,7 +38,7 @@ def add_workload(builder, outage_ms=range(0)):
 
 def run_with_isolated_node():
     """Return a run in which a partition isolates n3, whose clients get no answer until it heals."""
-    builder = RunBuilder(leader_event=None)
+    builder = RunBuilder(leader_event=None, quorum=2)
     builder.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n1", "n2"], ["n3"]])
     for at_ms in OPERATION_TIMES_MS:
         is_isolated = FAULT_START_MS <= at_ms < FAULT_END_MS
@@ -54,8 +51,11 @@ def run_with_isolated_node():
 def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
-    [row] = summary_of(store(builder, PASS)).metrics
-    assert row.text == "66.6 % during faults, within 1 s (majority side 100 %, minority side 0 %)"
+    assert [row.text for row in summary_of(store(builder, PASS)).metrics] == [
+        "66.6 % during faults, within 1 s",
+        "100 % on the majority side",
+        "0 % on the minority side",
+    ]
 
 
 def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
@@ -67,7 +67,8 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
     assert [(row.name, row.value) for row in summary.rows[1:]] == [
         ("downtime", "1.00 s"),
-        ("availability", "0 % during faults, within 2 s; 100 % overall"),
+        ("availability", "0 % during faults, within 2 s"),
+        ("availability", "100 % overall"),
         ("latency-p50", "501 ms during faults"),
     ]
 
@@ -229,18 +230,19 @@ def test_stale_final_read_is_explained(store, service, cause):
 
 
 def test_broadcast_shows_stable_latency(store):
-    checks = {"set-full": {"result": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
+    checks = {"set-full": {"result": "pass", "stable_latency_ms": [325, 612]}}
     run = store(RunBuilder(subject_kind="node").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
-    highlights = {metric.name: metric for metric in summary_of(run).metrics}
-    assert highlights["stable-latency"].value == "325 ms"
-    assert highlights["stable-latency"].note.endswith("at most 612 ms")
+    assert [row.value for row in summary_of(run).metrics if row.name == "stable-latency"] == [
+        "325 ms",
+        "612 ms at most",
+    ]
 
 
 @pytest.mark.parametrize(
     ("results", "answer", "mark"),
     [
-        ({"conservation": "pass"}, "no money lost or created", ""),
-        ({"conservation": "fail", "no-overdraft": "pass"}, "money lost or created", "fail"),
+        ({"conservation": "pass"}, "no money or goods lost or created", ""),
+        ({"conservation": "fail", "no-overdraft": "pass"}, "money or goods lost or created", "fail"),
         ({"conservation": "unknown", "no-overdraft": "pass"}, "not proven", "unknown"),
         ({"mine.py": "pass"}, "no violation", ""),
         ({"mine.py": "fail"}, "mine.py violated", "fail"),
@@ -251,7 +253,3 @@ def test_the_answer_about_data_claims_only_what_was_checked(store, results, answ
     checks = {name: {"result": result} for name, result in results.items()}
     row = summary_of(store(RunBuilder(workload="bank"), PASS | {"checks": checks})).consistency
     assert (row.value, row.result) == (answer, mark)
-
-
-def test_the_words_for_harm_belong_to_checks_that_exist():
-    assert {name for names in (HARMS_OF_WORKLOAD | OTHER_HARMS).values() for name in names} <= {*CLASSES, *LEVELS}

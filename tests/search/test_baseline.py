@@ -47,7 +47,9 @@ def make_baseline(verdict="pass", violated=(), **metrics):
     ("metric", "before", "now", "worse"),
     [
         pytest.param("availability__faults", 0.9, 0.8, True, id="share falls by 10 points"),
-        pytest.param("availability__faults", 0.9, 0.86, False, id="share falls by 4 points"),
+        pytest.param("availability__faults", 0.8, 0.792, False, id="4 % more operations fail"),
+        pytest.param("availability__all", 1.0, 0.96, True, id="new errors"),
+        pytest.param("stale_reads__all", 0.0, 0.02, True, id="new stale reads"),
         pytest.param("availability__faults", 0.8, 0.9, False, id="share rises"),
         pytest.param("latency_p50__all", 10.0, 10.4, False, id="latency rises by 4 %"),
         pytest.param("latency_p50__all", 10.0, 10.6, True, id="latency rises by 6 %"),
@@ -57,7 +59,7 @@ def make_baseline(verdict="pass", violated=(), **metrics):
     ],
 )
 def test_metric_is_worse_only_beyond_the_tolerance(metric, before, now, worse):
-    """The default tolerance is 5 points for a share, and 5 % of any other metric."""
+    """The default tolerance is 5 % of a metric, or of the share that fails."""
     (change,) = find_changes(make_baseline(**{metric: before}), make_baseline(**{metric: now}), tolerance=None)
     assert change.is_worse is worse
 

@@ -18,10 +18,12 @@ and `untested` if the recording cannot decide.
 from enum import Enum, auto
 from typing import ClassVar, Protocol
 
+import msgspec
+
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.analysis.verdict.result import CheckResult, Harm, untested
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -60,7 +62,8 @@ class Timing(Enum):
 class Check(Protocol):
     """A property of a run. `chaosctl list` prints the docstring of each check.
 
-    A check may also have a `rank` (see `Rank`), which decides how early reports show its failure, and a `timing`
+    A check whose failure hurts clients declares that as its `harm` (see `Harm`). Otherwise reports give its name.
+    It may also have a `rank` (see `Rank`), which decides how early reports show its failure, and a `timing`
     (see `Timing`). With `compares_final_reads = True`, the model checker reports that it could decide only in part.
     """
 
@@ -77,6 +80,17 @@ def timing_of(check: Check) -> Timing:
     if not isinstance(timing, Timing):
         raise BadInput(f"{type(check).__name__}: `timing` must be one of {', '.join(map(str, Timing))}.")
     return timing
+
+
+def harm_of(check: Check) -> Harm | None:
+    """Return the `harm` of a check, if it declares one. Raises BadInput for any other type."""
+    harm = getattr(check, "harm", None)
+    if harm is not None and not isinstance(harm, Harm):
+        raise BadInput(f'{type(check).__name__}: `harm` must be a chaosctl.Harm, such as Harm("seat sold twice").')
+    try:  # A wrong field would make verdict.json unreadable.
+        return msgspec.convert(msgspec.structs.asdict(harm), Harm) if harm else None
+    except msgspec.ValidationError as error:
+        raise BadInput(f"{type(check).__name__}: `harm` has a wrong field: {error}.") from error
 
 
 def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckResult:

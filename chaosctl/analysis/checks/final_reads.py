@@ -7,10 +7,13 @@ other nodes. A node with a damaged file is never unread, because the others must
 A history that another tool recorded may neither list its nodes nor mark final reads.
 """
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.damaged_files import damaged_nodes
+from chaosctl.analysis.history.files.findings import Overdue
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, untested
+from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 
 WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
 
@@ -27,15 +30,8 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     # For a time after `end_ns`, the advice is to extend `settle` and not `grace`. That is the right advice for a final
     # read, which needs time without new writes, so the time must be at least 1 ns after `end_ns`.
     last_missing_ns = max(read.invoked.time, info.end_ns + 1)
-    return overdue(
-        finding.why,
-        *finding.evidence,
-        since_ns=waiting_since_ns,
-        waits_for=info.nodes,
-        needs_ns=info.settle_needed_ns,
-        until_ns=last_missing_ns,
-        **finding.counts,
-    )
+    waiting = Overdue(waiting_since_ns, tuple(sorted(info.nodes)), info.settle_needed_ns, until_ns=last_missing_ns)
+    return replace(finding, overdue=waiting)
 
 
 def result_of_prefix(reads: list[Call]) -> CheckResult:

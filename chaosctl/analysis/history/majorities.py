@@ -12,11 +12,11 @@ The runner asks this to hold a step, and the check `majority-goes-on` to judge i
 from collections.abc import Collection, Iterable, Sequence
 from itertools import product
 
+from chaosctl.analysis.history.quorums import Quorum
 from chaosctl.faults.command import Command
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Crash, NodeFault, Operator
 from chaosctl.faults.row import FaultRow
-from chaosctl.node.pattern import majority
 from chaosctl.support.units import NS_PER_MS
 
 FAULT_ONSET_NS = 500 * NS_PER_MS
@@ -80,7 +80,7 @@ class ClusterState:
             for node in (first, *candidates):
                 if self._can_join(node, group | self._dependencies):
                     group.add(node)
-            if len(group) >= majority(len(self._peers)):
+            if Quorum.more_than_half_of(self._peers).is_met_by(group):
                 return frozenset(group)
         return frozenset()
 

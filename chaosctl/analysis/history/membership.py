@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.consensus import MembersChanged
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.quorums import Quorum
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.node.pattern import majority
 
@@ -55,7 +56,7 @@ def is_certain_quorum(recording: Recording, nodes: set[str], initial_quorum: int
 
 
 def _is_majority(nodes: set[str], members: frozenset[str]) -> bool:
-    return len(nodes & members) >= majority(len(members))
+    return Quorum.more_than_half_of(members).is_met_by(nodes)
 
 
 @cached_per_recording

@@ -7,8 +7,8 @@
 Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. The
 grace period follows it. Between the two comes the *repair*: chaosctl ends the faults that the file has not ended.
 
-A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
-majority, and every other side is a minority.
+A partition has sides if it splits the nodes into two or more groups. `quorums.py` says which side is the majority,
+and every other side is a minority.
 """
 
 from bisect import bisect_left, bisect_right
@@ -21,6 +21,7 @@ from typing import Final, Literal
 import msgspec
 
 from chaosctl.analysis.history.events import last_event_ns
+from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span, merge_spans
 from chaosctl.faults.row import FaultRow
@@ -57,13 +58,17 @@ class Side(msgspec.Struct, frozen=True):
     """The regions on this side that have clients, but no serving node."""
 
     @property
+    def span(self) -> Span:
+        return self.start_ns, self.end_ns
+
+    @property
     def homes(self) -> frozenset[str]:
         """The homes of the clients on this side (`Call.home`)."""
         return self.nodes | self.client_regions
 
     @property
     def name(self) -> SideName:
-        """What thresholds and reports call this side."""
+        """What thresholds call this side."""
         return MAJORITY if self.is_majority else MINORITY
 
 
@@ -90,7 +95,7 @@ class Phases(msgspec.Struct, frozen=True):
         end_ns = end_of_run_ns(recording)
         faults = fault_periods(recording, end_ns)
         partitions = [fault for fault in faults if len(fault.row.groups) > 1]
-        sides = _sides_of(recording.info.nodes, tuple(recording.info.regions), partitions)
+        sides = _sides_of(recording, partitions)
         homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         return cls(
@@ -172,6 +177,13 @@ class Phases(msgspec.Struct, frozen=True):
         return latest if time_ns < latest.end_ns else None
 
 
+def side_label(side: str, *, has_quorum: bool) -> str:
+    """Return what reports call a side. A design without a quorum has no majority, so its sides only differ in size."""
+    if has_quorum:
+        return f"{side} side"
+    return "larger side" if side == MAJORITY else "smaller side"
+
+
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
     """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
     healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
@@ -197,12 +209,13 @@ def end_of_run_ns(recording: Recording) -> int:
     return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 
-def _sides_of(nodes: tuple[str, ...], regions: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Side]:
+def _sides_of(recording: Recording, partitions: list[FaultPeriod]) -> list[Side]:
     """Return the sides in order of time.
 
     While several partitions are active, a side is a group that none of them splits. For example, `a b | c d` and
     `a | b c d` together give the sides `a`, `b` and `c d`.
     """
+    nodes, regions = recording.info.nodes, recording.info.regions
     edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
     partitions_by_span: defaultdict[Span, list[FaultPeriod]] = defaultdict(list)
     for fault in partitions:
@@ -221,8 +234,9 @@ def _sides_of(nodes: tuple[str, ...], regions: tuple[str, ...], partitions: list
 
     sides = []
     for (group, client_regions), group_spans in spans_by_group.items():
-        is_majority = 2 * len(group) > len(nodes)
-        sides += [Side(group, is_majority, *span, client_regions) for span in merge_spans(group_spans)]
+        for start_ns, end_ns in merge_spans(group_spans):
+            is_majority = quorum_at(recording, start_ns).is_met_by(group)
+            sides.append(Side(group, is_majority, start_ns, end_ns, client_regions))
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 

@@ -266,7 +266,8 @@ def _without_nulls(recording: Recording) -> Recording:
     that still count. So we remove only its reads of null, from both its invocation and its completion.
     """
     replacements: dict[int, Operation] = {}
-    for invoked, completed, _ in calls_of(recording):
+    for call in calls_of(recording):
+        invoked, completed = call.invoked, call.completed
         if completed is None or completed.type != "ok":
             continue
         if _is_null_read(completed):

@@ -61,6 +61,9 @@ METRICS: dict[str, str] = {
     "overdrawn": "chaosctl.analysis.metrics.consistency:Overdrawn",
 }
 
+HARM = ("lost-writes", "overdrawn", "damaging-writes", "stale-reads", "fractured-reads", "dirty-reads")
+"""The metrics that count harm to data, the worst first."""
+
 INTERNAL_WORK = {
     *("messages-per-operation", "syncs-per-operation", "messages-per-election", "elections", "ballots-wasted"),
     *("redeliveries", "fenced-writes", "tasks-recovered", "mistake-rate", "busy-share", "queue-length"),

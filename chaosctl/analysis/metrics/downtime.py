@@ -11,9 +11,10 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans, total_length_ns
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.gaps import IDLE_INTERVALS, STRAY_CHANCE, Gap, notable_outages
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import FAULT
-from chaosctl.analysis.metrics.outages import IDLE_INTERVALS, STRAY_CHANCE, Gap, notable_outages, outages_of
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.support.units import NS_PER_S
 
 
@@ -22,8 +23,9 @@ class Downtime:
 
     If all writes fail or hang from 2 s to 3.5 s, the value is 1.5 s, even if reads kept working.
 
-    - Clients that a partition cuts off from a majority count only for `side = "minority"`.
-    - Steps of a default plan that stop a majority count only for their `fault`, because chaosctl chose their length.
+    - Clients that a partition cuts off from the majority count only for their `side`. In a design without a quorum, the
+      same holds if another side goes on serving. If no side does, the system is down.
+    - Where a default plan stops a majority, the time for which chaosctl holds it down is left out. The recovery counts.
     - One node or shard that is down while others answer is no outage, and lowers `availability` instead. To measure the
       clients of one node alone, set `side` to its name.
     - The truth lies within `extra.bounds`, which a higher rate narrows. A threshold between them is `unknown`.
@@ -94,7 +96,9 @@ def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> 
     if outages := notable_outages(gaps):
         value.extra |= {"outages": len(outages), "total_s": sum(outage.seconds for outage in outages)}
     # Even a short outage may have gone on to become the longest.
-    if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair([gap.at_most for gap in gaps if gap.missed], phase):
+    # One that begins only with the repair, as when the old leader returns, was not ended by it.
+    waits = [(gap.start_ns, gap.at_most[1]) for gap in gaps if gap.missed]
+    if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair(waits, phase):
         value.mark_as_lower_bound()
     return value
 

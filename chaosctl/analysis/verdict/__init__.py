@@ -7,6 +7,7 @@ Start reading at `decide`, which uses the other modules:
 - `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
 - `coverage`, `steady_state` and `overload`: whether the run tested anything.
+- `losses`: when writes were lost and reads were stale, and which faults may have done that.
 - `machine`: whether a busy machine disturbed the run.
 - `margins`: how far that can have moved a metric.
 - `advice`: what the user can change to turn an unknown result into a verdict.

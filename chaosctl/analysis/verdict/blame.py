@@ -10,19 +10,17 @@ If the run does not show when the damage appeared, no fault is blamed.
 """
 
 from contextlib import suppress
-from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.effects import EffectsVanished, final_reading, final_traces
 from chaosctl.analysis.history.event_types.runner import Exited, StepEnded
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import first_request
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import first_seen_lost
+from chaosctl.analysis.verdict.losses import faults_between, main_losses
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
@@ -79,9 +77,8 @@ def blamed_fault(result: CheckResult, recording: Recording) -> FaultPeriod | Non
 
 def last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:
     """Return the fault that began last before this time, among those that had an effect."""
-    ineffective = {row.occurrence for row in recording.faults if row.met_no_traffic}
-    faults = (fault for fault in reversed(Phases.of(recording).faults) if fault.row.occurrence not in ineffective)
-    return next((fault for fault in faults if fault.start_ns <= time_ns), None)
+    faults = faults_between(recording, 0, time_ns)
+    return faults[-1] if faults else None
 
 
 def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod | None:
@@ -103,8 +100,8 @@ def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod 
 def damage_seen_ns(result: CheckResult, recording: Recording) -> int | None:
     """Return when the damage that a check has found was first seen, or None if only final reads show it."""
     cited_ns = _cited_answer_ns(result, recording)
-    if cited_ns is None and (loss := earliest_loss(recording)):
-        return loss.seen_ns
+    if cited_ns is None:
+        return next((loss.read.ended_ns for loss in main_losses(recording) if not loss.read.invoked.final), None)
     return cited_ns
 
 
@@ -117,27 +114,6 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
     if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
         return max(times_ns)
     return None
-
-
-class Loss(NamedTuple):
-    """The first write that reads showed to be lost."""
-
-    write: Call
-    seen_ns: int
-    """When a read first missed it for good."""
-    fault: FaultPeriod | None
-    """The last one that began before that."""
-
-
-@cached_per_recording
-def earliest_loss(recording: Recording) -> Loss | None:
-    """Return the loss that was seen first. Final reads do not count, because they come after all faults."""
-    reads = first_seen_lost(visibility_of(recording))
-    seen = [(read.call.ended_ns, write.call) for write, read in reads.items() if not read.call.invoked.final]
-    if not seen:
-        return None
-    seen_ns, write = min(seen, key=lambda each: (each[0], each[1].ended_ns))
-    return Loss(write, seen_ns, last_fault_before(seen_ns, recording))
 
 
 def first_exit_ns(recording: Recording) -> int | None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.check import Check, Timing, timing_of
+from chaosctl.analysis.checks.check import Check, Timing, harm_of, timing_of
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
@@ -136,7 +136,7 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
                 checks[name] = _doubt_pass_if_disturbed(checks[name], recording)
             if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
                 checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
-    if any(check.counts.get("exits") and check.result is Verdict.FAIL for check in checks.values()):
+    if any(check.has_exits and check.result is Verdict.FAIL for check in checks.values()):
         return checks  # More time would not bring back a node that has exited.
     enough_for_all_s = time_needed_s(checks.values())
     return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
@@ -174,18 +174,23 @@ def _judge_counterexample(
 def _judge_without_time_advice(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
     result = run_check(name, load_check(name, model, pattern=recording.info.pattern), recording)
     # If the check misses something that may still happen, it fails only if the system had enough time.
-    return with_blamed_fault(replace(decide_overdue(result, recording), rank=result.rank), recording)
+    return with_blamed_fault(decide_overdue(result, recording), recording)
 
 
 def run_check(
     name: str, check: Check, recording: Recording, on_misfit: Callable[[str], object] = lambda _why: None
 ) -> CheckResult:
-    """Return what a check itself says, with its rank. `on_misfit` is told if it could not read the recording."""
+    """Return what a check itself says, with what it declares. `on_misfit` is told if it cannot read the recording."""
+    result = _ask_check(name, check, recording, on_misfit)
+    return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL), harm=result.harm or harm_of(check))
+
+
+def _ask_check(name: str, check: Check, recording: Recording, on_misfit: Callable[[str], object]) -> CheckResult:
     for need in check.needs:
         if unknown := need.unmet_in(recording):
             return unknown
     try:
-        result = check.judge(recording)
+        return check.judge(recording)
     except Exception as error:
         if is_user_file(name) or isinstance(check, InvariantCheck):
             raise  # The user wrote this check, and needs to see its error.
@@ -193,13 +198,12 @@ def run_check(
         why = f"This check does not fit what was recorded ({type(error).__name__}: {error})."
         on_misfit(why)
         return not_applicable(recording, why)
-    return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
 
 
 def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
     """Return what the beginning of a run proves. A violation stands, but advice assumes a whole run."""
     if result.result is Verdict.UNKNOWN or (must_fail and result.result is Verdict.PASS):
-        return replace(untested(ENDED_EARLY), rank=result.rank)
+        return replace(untested(ENDED_EARLY), rank=result.rank, harm=result.harm)
     return result
 
 

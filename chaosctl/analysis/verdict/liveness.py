@@ -24,6 +24,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.backlogs import is_backlog_draining
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
@@ -33,7 +34,7 @@ from chaosctl.analysis.history.overloads import saturated_spans
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans
-from chaosctl.analysis.verdict.advice import capacity_advice
+from chaosctl.analysis.verdict.advice import capacity_advice, load_key
 from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.verdict.overload import describe_backlog
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
@@ -119,8 +120,10 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
     """Return a reason with advice if a simulated node was saturated just before this time. More time may not help.
 
-    A queue that our own default rate has built up is such a reason too.
+    A backlog that still drains is such a reason too, and so is a queue that our own default rate has built up.
     """
+    if is_backlog_draining(recording, time_ns):
+        return f"The system was overloaded, and its backlog was still draining. Reduce {load_key(recording)}."
     if recording.info.default_rate and describe_backlog(recording):
         return "The default rate had built up a queue, so this may only be late. Set a lower workload.rate."
     spans = saturated_spans(recording)

@@ -14,11 +14,12 @@ The types are defined in `history.files.findings`, because verdict.json stores t
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Overdue, Rank, Verdict
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Harm, Overdue, Rank, Verdict
 
 __all__ = [
     "CheckResult",
     "Evidence",
+    "Harm",
     "Rank",
     "Verdict",
     "in_report_order",

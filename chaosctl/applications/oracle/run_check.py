@@ -9,7 +9,7 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
@@ -23,6 +23,7 @@ from chaosctl.applications.reference.behavior import ReferenceBehavior
 class Changes:
     """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
+    harm = Harm("work lost or doubled", counted_as=("lost-writes", "doubled-writes"), is_main=False)
     timing = Timing.END_OF_RUN
     needs = ()
 

@@ -333,6 +333,9 @@ class BullyOptions(DetectorOptions, frozen=True):
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a member waits for the answer to a request that it forwards."""
 
+    def uses_quorum(self) -> bool:
+        return self.rule == "majority"
+
     def is_quorum(self, members: set[str], total: int) -> bool:
         """Return whether these of `total` members may work: a majority, or half of them with the tie-breaker.
 

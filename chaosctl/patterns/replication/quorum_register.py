@@ -21,7 +21,7 @@ it needs consensus.
 """
 
 from dataclasses import dataclass, field
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, ClassVar, NamedTuple
 
 import msgspec
 from msgspec import Meta
@@ -293,6 +293,8 @@ class Replica(Role["RegisterOptions"]):
 class RegisterOptions(Options, frozen=True):
     """How many replicas must answer, and how long a node waits for them."""
 
+    allows_any_quorums: ClassVar = True
+
     r: Annotated[int, Meta(ge=0)] = 0
     """Replicas that must answer the first phase of a read or write. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
@@ -301,6 +303,10 @@ class RegisterOptions(Options, frozen=True):
     """Time until an unanswered request is sent again."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a request."""
+
+    def quorums(self, usual: int) -> tuple[int, int]:
+        """Return how many replicas must answer each of the two phases."""
+        return self.r or usual, self.w or usual
 
 
 QUORUM_REGISTER = Pattern(

@@ -21,7 +21,7 @@ from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.unserved import UnservedReason
 from chaosctl.faults.row import FaultRow, encode_fault
-from chaosctl.reports.details.harm import failed_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import threshold_name
 from chaosctl.reports.details.unserved import reasons_by_phase
 from chaosctl.reports.summary.summary import summary_of

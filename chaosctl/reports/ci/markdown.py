@@ -100,7 +100,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     if summary.reproduce_command:
         yield escape(f"Reproduce: {summary.reproduce_command}")
 
-    if quotes := summary.quotes:
+    for quotes in summary.quotes:
         yield escape(quotes.heading())
         yield _code_block(f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in quotes.in_order())
     if summary.verdict == "fail" and (diagram := summary.diagram):

@@ -19,19 +19,20 @@ import msgspec
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
-from chaosctl.reports.details.harm import failed_checks
+from chaosctl.reports.details.harms import distinct_causes, failed_checks
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
+from chaosctl.reports.sequence.words import request_words
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.fault_text import list_active_faults
 from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import printable
+from chaosctl.support.text import as_sentence, printable
 from chaosctl.support.units import NS_PER_MS
 
 MAX_FINDINGS = 7
@@ -65,7 +66,34 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
     """Explain each check that did not pass, the most important first."""
     checks = run.verdict.checks if run.verdict is not None else {}
     undecided = [name for name, check in checks.items() if check.result not in ("pass", "fail")]
-    return [_explain(run, name, checks[name]) for name in [*failed_checks(run), *undecided]]
+    failures = [_explain(run, name, check) for name, check in failed_checks(run).items()]
+    return [*failures, *_explain_harms(run), *(_explain(run, name, checks[name]) for name in undecided)]
+
+
+def _explain_harms(run: StoredRun) -> list[Explanation]:
+    """Explain lost writes and stale reads if a run has several causes, because a check cites only one example."""
+    causes = distinct_causes(run)
+    if len(causes) < 2:
+        return []
+    explanations = []
+    for harm, (faults, miss) in causes:
+        if miss is None:
+            continue
+        write, read, _ = miss
+        rows = [
+            (
+                "evidence",
+                printable(f'{write.node} acknowledged "{request_words(write)}" at {time_text(write.ended_ns)}'),
+            ),
+            ("", printable(f"{read.node} answered a read without it at {time_text(read.ended_ns)}")),
+            ("fault", list_active_faults(faults, run.recording.info.nodes, end_of_run_ns(run.recording))),
+        ]
+        command = _transcript_command(run, write.invoked.time, read.ended_ns)
+        why = printable(as_sentence(harm.text))
+        explanations.append(
+            Explanation(str(harm.counted_as), Verdict.FAIL, why, rows, command, CheckResult(Verdict.FAIL))
+        )
+    return explanations
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:

@@ -28,14 +28,21 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span
-from chaosctl.analysis.verdict.blame import action_behind, damage_seen_ns, first_exit_ns, last_fault_before
-from chaosctl.reports.details.harm import failed_checks, fault_to_blame, first_loss
+from chaosctl.analysis.verdict.blame import (
+    action_behind,
+    blamed_fault,
+    damage_seen_ns,
+    first_exit_ns,
+    last_fault_before,
+)
+from chaosctl.reports.details.harms import Cause, distinct_causes, failed_checks
 from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
 
+MAX_CAUSES = 4
 MAX_QUOTES = 4
 MAX_QUOTE_CHARS = 200
 MAX_LINE_CHARS = 600
@@ -133,22 +140,27 @@ class MergedLogs(NamedTuple):
     left_out: int
 
 
-def quotes_of(run: StoredRun) -> Quotes | None:
-    """Return the lines to quote for a run of services that has failed, or None if there are none."""
+def quotes_of(run: StoredRun) -> list[Quotes]:
+    """Return the lines to quote for each cause of a failed run of services, if its nodes printed any."""
     if quotes_of not in run.recording.cache:
-        window = _window_of(run)
-        run.recording.cache[quotes_of] = window and _choose_quotes(_logs_of(run), window, _start_spans(run.recording))
-    quotes: Quotes | None = run.recording.cache[quotes_of]
+        chosen = [_choose_quotes(_logs_of(run), window, _start_spans(run.recording)) for window in _windows_of(run)]
+        run.recording.cache[quotes_of] = [each for each in chosen if each]
+    quotes: list[Quotes] = run.recording.cache[quotes_of]
     return quotes
 
 
 def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> MergedLogs:
     """Return at most `limit` lines among the faults. Routine lines give way first, then those far from the failure."""
-    logs, window, quotes = _logs_of(run), _window_of(run), quotes_of(run)
+    logs, windows = _logs_of(run), _windows_of(run)
     if not logs.lines:
         return MergedLogs([], 0)
-    quoted = {id(quote.line) for quote in quotes.ranked} if quotes else set()
-    focus_ns = quotes.ranked[0].line.time if quotes else window.start_ns if window else 0
+    quoted_lines = [quote.line for quotes in quotes_of(run) for quote in quotes.ranked]
+    quoted = set(map(id, quoted_lines))
+    focus_ns = 0
+    if quoted_lines:
+        focus_ns = quoted_lines[0].time
+    elif windows:
+        focus_ns = windows[0].start_ns
 
     def dispensability(index: int) -> tuple[bool, bool, bool, int]:
         line, template = logs.lines[index], logs.templates[index]
@@ -161,11 +173,11 @@ def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> Mer
         line = logs.lines[index]
         kind = "quoted" if id(line) in quoted else "routine" if logs.templates[index] in logs.routine else "line"
         rows.append(LogRow(line.time, printable(line.node), printable(line.text, MAX_LINE_CHARS), kind))
-    marks = sorted(_marks(run.recording, window))
+    marks = sorted(_marks(run.recording, windows))
     return MergedLogs(list(merge(marks, rows, key=attrgetter("time_ns"))), len(logs.lines) - len(rows))
 
 
-def _marks(recording: Recording, window: "_Window | None") -> Iterator[LogRow]:
+def _marks(recording: Recording, windows: "list[_Window]") -> Iterator[LogRow]:
     phases = Phases.of(recording)
     for fault in phases.faults:
         name = printable(fault.row.name)
@@ -174,8 +186,9 @@ def _marks(recording: Recording, window: "_Window | None") -> Iterator[LogRow]:
             yield LogRow(fault.row.resume_ns, "", f"{name}: the nodes resume, but are still isolated", "fault")
         if fault.start_ns < fault.end_ns < phases.end_ns:
             yield LogRow(fault.end_ns, "", f"{name} ends", "fault")
-    if window and window.violation_ns is not None:
-        yield LogRow(window.violation_ns, "", printable(f"{window.check} is violated"), "violation")
+    for window in windows:
+        if window.violation_ns is not None:
+            yield LogRow(window.violation_ns, "", printable(f"{window.check} is violated"), "violation")
 
 
 # The time between the fault and the violation.
@@ -190,14 +203,23 @@ class _Window(NamedTuple):
     period: str
 
 
-def _window_of(run: StoredRun) -> _Window | None:
+def _windows_of(run: StoredRun) -> list[_Window]:
+    """Return a window for each cause of a failure."""
     if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
-        return None
-    name, check = next(iter(failed_checks(run).items()), ("", CheckResult(Verdict.FAIL)))  # Or a threshold has failed.
+        return []
+    windows = [_window_of(run, harm.check, cause) for harm, cause in distinct_causes(run)[:MAX_CAUSES]]
+    return windows or [_window_of(run, "", Cause(()))]  # Only a threshold has failed.
+
+
+def _window_of(run: StoredRun, name: str, cause: Cause) -> _Window:
+    check = failed_checks(run).get(name, CheckResult(Verdict.FAIL))
     faults = Phases.of(run.recording).faults
-    loss = first_loss(run)
-    violation_ns = loss.seen_ns if loss else _violation_ns(run.recording, check)
-    blamed = fault_to_blame(run, check)
+    if cause.miss is None:
+        violation_ns = _violation_ns(run.recording, check)
+        blamed = blamed_fault(check, run.recording)
+    else:
+        violation_ns = cause.miss.read.ended_ns
+        blamed = cause.faults[0] if cause.faults else None
     fault = blamed or _likely_fault(run.recording, check, violation_ns)
     start_ns, since = 0, "the start"
     if fault:
@@ -216,7 +238,7 @@ def _window_of(run: StoredRun) -> _Window | None:
 
 def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
     """Return when the violation was seen. None for an outage, the effects of an application, or a final read."""
-    if check.counts.get("exits"):
+    if check.has_exits:
         return first_exit_ns(recording)
     if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
         return None

@@ -28,12 +28,11 @@ from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
-    SLICE_LABELS,
     format_bounds,
     format_measured,
-    format_metric,
     join_nonempty,
     region_label,
+    slice_label,
     time_text,
     with_deadline,
 )
@@ -137,7 +136,9 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
                 continue
             label = _row_name(run, name, part)
             cells = [format_measured(by_phase.get(phase), metric.unit) for phase in phases]
-            if set(cells) - {"", format_metric(0, metric.unit)} or (part.region and name == "availability"):
+            if set(cells) - {"", format_measured(MeasuredValue(0), metric.unit)} or (
+                part.region and name == "availability"
+            ):
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
                 zeros.append(label)
@@ -197,7 +198,8 @@ def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
     """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
     label = with_deadline(metric, {run.recording.info.timeout})
     words = (part.type, part.side, region_label(part.region), part.fault and f"fault {part.fault}")
-    return printable(", ".join([label, *(SLICE_LABELS.get(word, word) for word in words if word)]))
+    labels = [slice_label(word, has_quorum=run.recording.info.has_quorum) for word in words if word]
+    return printable(", ".join([label, *labels]))
 
 
 # Problems.

@@ -47,7 +47,7 @@ def costly_default(run: StoredRun) -> str:
         is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.is_closed_loop
         if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
             length = _duration(main.option_seconds or main.seconds or 0)
-            return f"{main.operations} hit the default {printable(main.option)}, {length}"
+            return f"{main.operations} operations hit the default {printable(main.option)}, {length}"
     return ""
 
 

@@ -63,6 +63,8 @@ TOTALS = (
     ("availability", ("availability", "all"), "overall"),
     ("majority side", ("availability", "faults", "majority"), "during faults"),
     ("minority side", ("availability", "faults", "minority"), "during faults"),
+    ("larger side", ("availability", "faults", "majority"), "during faults"),
+    ("smaller side", ("availability", "faults", "minority"), "during faults"),
     ("stale reads", ("stale-reads", "all"), "of all reads"),
     ("lost writes", ("lost-writes", "all"), "in all"),
 )

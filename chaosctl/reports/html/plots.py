@@ -28,7 +28,8 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
-from chaosctl.analysis.metrics.outages import notable_outages, outages_of
+from chaosctl.analysis.metrics.gaps import notable_outages
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.episodes import Episodes
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind

@@ -20,10 +20,10 @@ from chaosctl.reports.wording.commands import run_command
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     PHASE_LABELS,
-    SLICE_LABELS,
     format_compared,
     format_ratio,
     join_nonempty,
+    slice_label,
     with_bounds,
 )
 from chaosctl.reports.wording.symbols import Symbols
@@ -78,7 +78,7 @@ def reason(comparison: BaselineComparison, *, without_table: bool = False) -> st
     """
     if not comparison.worse:
         return printable(comparison.why_unknown)
-    main_regression = _main_regression(comparison)
+    main_regression = _regressions(comparison)[0]
     metrics = _metric_regressions(comparison)
     other_count = sum(change is not main_regression for change in metrics)
 
@@ -138,7 +138,7 @@ def next_steps(comparison: BaselineComparison) -> list[NextStep]:
     accept = NextStep(f"If you intended this change, {first}save and commit a new baseline", save)
     if not comparison.worse:
         return [accept]
-    change = _main_regression(comparison)
+    change = _regressions(comparison)[0]
     options = ["--simulate", "--seed", str(change.seed)]
     options += [word for override in comparison.overrides for word in ("--set", override)]
     rerun = run_command(comparison.file, *options, results=Path(comparison.results))
@@ -158,15 +158,6 @@ def _purpose_of_rerun(change: BaselineChange) -> str:
     before = format_compared(change.seed_before, change.unit)
     now = format_compared(change.seed_now, change.unit)
     return f"To see the largest change of {_metric_label(change)} ({before} to {now})"
-
-
-def _main_regression(comparison: BaselineComparison) -> BaselineChange:
-    """Return the change that a reader should know first: a verdict, what clients saw, or else what changed most."""
-    regressions = _regressions(comparison)
-    for change in regressions:
-        if change.what in ("verdict", "downtime", "availability") and not change.side:
-            return change
-    return regressions[0]
 
 
 def _metric_regressions(comparison: BaselineComparison) -> list[BaselineChange]:
@@ -207,7 +198,7 @@ def _before_and_now(change: BaselineChange) -> tuple[str, str]:
 def _metric_label(change: BaselineChange) -> str:
     """Return a label such as "availability (during faults, minority side)"."""
     phase = "" if change.phase == "all" else PHASE_LABELS.get(change.phase, change.phase)
-    scope = join_nonempty(", ", phase, SLICE_LABELS.get(change.side, change.side))
+    scope = join_nonempty(", ", phase, slice_label(change.side, has_quorum=change.has_quorum))
     return printable(f"{change.what} ({scope})" if scope else change.what)
 
 

@@ -27,7 +27,14 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
 from chaosctl.experiment.values import parse_duration
 from chaosctl.reports.searches import CLIENT_METRICS, range_answer
-from chaosctl.reports.wording.formatting import OF_CLIENT_TIME, PHASE_LABELS, SLICE_LABELS, format_median, join_nonempty
+from chaosctl.reports.wording.formatting import (
+    OF_CLIENT_TIME,
+    PHASE_LABELS,
+    SLICE_LABELS,
+    format_median,
+    join_nonempty,
+    slice_label,
+)
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4
@@ -303,7 +310,7 @@ def _scope_text(metric: ComparedMetric) -> str:
     words = []
     for part in metric["slice"]:
         if part in SIDES:
-            words.append(f"on the {SLICE_LABELS[part]}")
+            words.append(f"on the {slice_label(part, has_quorum=metric.get('has_quorum', True))}")
         else:
             words.append(f"in {part}" if part.startswith(REGION_PREFIX) else f"({SLICE_LABELS.get(part, part)})")
     if metric["phase"] != "all":

@@ -39,11 +39,11 @@ from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
 from chaosctl.reports.terminal import timeline
 from chaosctl.reports.terminal.parts import wrap_text
+from chaosctl.reports.wording import formatting
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     OF_CLIENT_TIME,
     PHASE_LABELS,
-    SLICE_LABELS,
     format_compared,
     format_median,
     format_ratio,
@@ -295,7 +295,8 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     metric = printable(metric_slice["metric"])
     if not metric_slice["slice"]:
         return with_deadline(metric, {column["deadline"] for column in columns})
-    slices = [SLICE_LABELS.get(part, printable(part)) for part in metric_slice["slice"]]
+    has_quorum = metric_slice.get("has_quorum", True)
+    slices = [printable(formatting.slice_label(part, has_quorum=has_quorum)) for part in metric_slice["slice"]]
     return ", ".join([metric, *slices])
 
 

@@ -17,7 +17,13 @@ from chaosctl.analysis.history.files.search_documents import (
     TriedValue,
 )
 from chaosctl.experiment.suggestions import join_names
-from chaosctl.reports.wording.formatting import PHASE_LABELS, SLICE_LABELS, format_bounds, join_nonempty, span_text
+from chaosctl.reports.wording.formatting import (
+    PHASE_LABELS,
+    format_bounds,
+    join_nonempty,
+    slice_label,
+    span_text,
+)
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import failure_rate_bound
 from chaosctl.support.text import printable, space_units
@@ -39,7 +45,8 @@ def value_text(value: TriedValue) -> str:
 def threshold_name(threshold: ComparedThreshold) -> str:
     """Return "latency-p95", or "availability (during faults, majority side)"."""
     phase = "" if threshold["phase"] == "all" else PHASE_LABELS[threshold["phase"]]
-    scope = join_nonempty(", ", phase, *(SLICE_LABELS.get(part, part) for part in threshold["slice"]))
+    has_quorum = threshold.get("has_quorum", True)
+    scope = join_nonempty(", ", phase, *(slice_label(part, has_quorum=has_quorum) for part in threshold["slice"]))
     return printable(f"{threshold['metric']} ({scope})" if scope else threshold["metric"])
 
 

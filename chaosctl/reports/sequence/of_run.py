@@ -19,7 +19,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.details.harm import failed_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall

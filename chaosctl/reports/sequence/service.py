@@ -12,11 +12,11 @@ from chaosctl.analysis.history.event_types.runner import NotRecovered
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import first_seen_lost
+from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.sequence.words import request_words
@@ -39,14 +39,14 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     """Return the name and the evidence of what to draw for this failed check. Mostly, they are its own."""
     recording = run.recording
     lost = lost_operations(run)
-    if lost and (pair := _first_loss(recording, lost)):
-        write, read = pair
+    if lost and (losses := main_losses(recording)):
+        write, read, faults = losses[0]
         cited = scene_of_failure(recording, check).calls
         # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
         is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
         if lost.isdisjoint(cited) or is_cited_late:
-            loss = _loss_evidence(recording, write, read)
-            if check.counts.get("lost"):  # The check itself is about these writes.
+            loss = _loss_evidence(write, read, faults)
+            if check.tells_loss:
                 return name, CheckResult(check.result, check.why, [loss])
             return "lost-writes", CheckResult(check.result, loss.text, [loss])
     if check.overdue and not any(each.operations for each in check.evidence) and (failure := _last_failure(recording)):
@@ -54,17 +54,8 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     return name, check
 
 
-def _first_loss(recording: Recording, lost: frozenset[int]) -> tuple[Call, Call] | None:
-    """Return the write whose loss was seen first, which is the one that a report blames, and the read that saw it."""
-    reads = first_seen_lost(visibility_of(recording))
-    pairs = [(write.call, read.call) for write, read in reads.items() if write.call.invoked.index in lost]
-    return min(pairs, key=lambda pair: (pair[1].ended_ns, pair[0].ended_ns), default=None)
-
-
-def _loss_evidence(recording: Recording, write: Call, read: Call) -> Evidence:
+def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> Evidence:
     """Cite both operations, and the last faults before the read. The diagram begins with the first of those."""
-    faults = [each for each in Phases.of(recording).faults if each.end_ns >= write.ended_ns]
-    faults = [each for each in faults if each.start_ns <= read.ended_ns]
     if len(faults) > MAX_FAULTS_OF_LOSS:
         faults = faults[:1] if read.invoked.final else faults[-1:]
     text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'

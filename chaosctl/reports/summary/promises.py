@@ -19,9 +19,10 @@ from chaosctl.analysis.history.leadership import overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FAULTS, MINORITY, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import Visibility, first_seen_lost, hashable_set, vanished_writes
+from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set, vanished_writes
 from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
 from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, election_checks, promised_checks, promises_for
 from chaosctl.faults.node_faults import Crash
@@ -54,8 +55,8 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
     failed = [check for check in verdict.checks.values() if check.result == "fail"]
     causes = [_crash_behind(check, recording) for check in failed]
     visibility = visibility_of(recording)
-    first_misses = [read for read in first_seen_lost(visibility).values() if not read.call.invoked.final]
-    causes += [last_fault_before(read.call.ended_ns, recording) for read in first_misses]
+    first_misses = [loss.read for loss in losses_of(recording) if not loss.read.invoked.final]
+    causes += [last_fault_before(read.ended_ns, recording) for read in first_misses]
     crashes = [cause.row.fault for cause in causes if cause and isinstance(cause.row.fault, Crash)]
     if not crashes or len(crashes) < len(causes) or not all(crash.adaptive for crash in crashes):
         return ""  # A promise removes only the faults that chaosctl chooses.

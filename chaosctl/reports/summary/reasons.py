@@ -10,25 +10,22 @@ from collections.abc import Iterator
 from chaosctl.analysis.checks.liveness.majorities import single_points_of_failure
 from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
+from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import blamed_fault
+from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
-from chaosctl.reports.details.harm import (
-    failed_checks,
-    fault_to_blame,
-    file_call_sentences,
-    lasting_slowness,
-    loss_sentence,
-)
+from chaosctl.reports.details.aftermath import file_call_sentences, lasting_slowness, loss_sentence
+from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
+from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_bounds,
-    format_measured,
     join_nonempty,
 )
 from chaosctl.support.text import plural
@@ -136,12 +133,12 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
         check = verdict.checks[failed[0]]
-        if loss := loss_sentence(run, check):
+        is_loss_forbidden = any(harm.check and harm.counted_as == "lost-writes" for harm in found_harms(run))
+        loss = loss_sentence(run, check) if is_loss_forbidden else ""
+        if loss:
             yield loss
-        is_other_fault = run.recording.info.has_real_programs and fault_to_blame(run, check) != blamed_fault(
-            check, run.recording
-        )
-        yield f"{'Apart from that, ' if loss and is_other_fault else ''}{failed[0]}: {check.why}"
+        has_other_cause = loss and _blames_another_fault(check, run.recording)
+        yield f"Apart from that, {failed[0]}: {check.why}" if has_other_cause else f"{failed[0]}: {check.why}"
         yield from file_call_sentences(run)
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
@@ -153,11 +150,17 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         yield f"Also failed: {', '.join(others)}"
 
 
+def _blames_another_fault(check: CheckResult, recording: Recording) -> bool:
+    """Return whether a check is about other harm than the lost writes."""
+    blamed, losses = blamed_fault(check, recording), main_losses(recording)
+    return bool(blamed and losses) and blamed not in losses[0].candidates
+
+
 def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
     unit = unit_of(run, threshold.metric)
     value = join_nonempty(
         " ",
-        format_measured(threshold, unit, at_least="at least") or "no value",
+        number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
         time_share_words(run, threshold.metric),
     )
     allowed = format_bounds(threshold.min, threshold.max, unit)

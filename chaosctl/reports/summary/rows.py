@@ -2,15 +2,20 @@
 
     ✓ availability   71 % during faults, within 0.5 s (threshold: at least 60 %)
     ✗ takeover-time  0.103 s (threshold: at most 0.1 s)
-      detect-time    99.1 ms
+      detect-time    0.099 s
+
+A row has one value, and at most one remark. A threshold is the remark on the value that it limits.
 
 After the availability comes a row for each threshold and each metric in `highlight`. The last rows show what
-availability and downtime would hide: slow answers, the busiest node, and the clients of each region.
+availability and downtime would hide: slow answers, the busiest node, and the load.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.findings import ThresholdResult
@@ -23,11 +28,12 @@ from chaosctl.reports.details.unserved import costly_default
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     PHASE_LABELS,
-    bounds_text,
     format_bounds,
     format_measured,
     format_rounded,
     join_nonempty,
+    range_text,
+    slice_label,
 )
 from chaosctl.support.text import printable
 
@@ -37,9 +43,6 @@ MAX_REGIONS = 6
 
 LATENCY_RISE = 2
 """Latency rose if it is this many times as high during faults as without them."""
-
-
-PHASES = ("before", "faults", "after")
 
 
 class Row(NamedTuple):
@@ -59,141 +62,186 @@ class Row(NamedTuple):
 
 def metric_rows(run: StoredRun) -> list[Row]:
     """Return the rows in their order."""
-    thresholds = run.verdict.thresholds if run.verdict else []
-    of_availability = next((each for each in thresholds if each.metric == "availability"), None)
-    rows = [*_availability(run, of_availability)]
-    rows += [
-        row_of(run, each.metric, each)
-        for each in thresholds
-        if each not in (of_availability, threshold_on(run, "downtime"))
-    ]
+    rows = list(_availability(run))
+    for threshold in thresholds_of(run):
+        if threshold.metric != "availability" and threshold is not threshold_on(run, "downtime"):
+            rows.append(row_of(run, threshold.metric, threshold))
+            if threshold.unanswered:
+                rows.append(Row(printable(threshold.metric), printable(threshold.unanswered)))
+    rows += _highlights(run)
+    return [*rows, *_stable_latency(run), *_risen_latency(run), *_busiest_node(run), *_load(run)]
 
-    has_clients = run.recording.info.has_clients
-    in_answers = ("availability", "downtime", "lost-writes") if has_clients else ("takeover-time", "dual-leader-time")
-    for name in dict.fromkeys(run.experiment.highlight):
-        is_told = name in in_answers or threshold_on(run, name)
-        if not is_told and (measured := overall_value(run, name)):
-            rows.append(row_of(run, name, measured))
-    return [*rows, *_stable_latency(run), *_risen_latency(run), *_busiest_node(run), *_regions(run)]
+
+def thresholds_of(run: StoredRun) -> list[ThresholdResult]:
+    return run.verdict.thresholds if run.verdict else []
 
 
 def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
     """Return the first threshold that limits a metric in the whole run, for all clients and operations."""
-    thresholds = run.verdict.thresholds if run.verdict else []
-    return next(
-        (each for each in thresholds if (each.metric, each.phase) == (metric, "all") and not _slice(each)), None
-    )
+    for threshold in thresholds_of(run):
+        if threshold.metric == metric and not _scope(run, threshold):
+            return threshold
+    return None
 
 
-def row_of(
-    run: StoredRun,
-    name: str,
-    measured: MeasuredValue | ThresholdResult,
-    notes: Sequence[str] = (),
-    which: str = "",
-) -> Row:
-    """Return the row of a value with all that limits its meaning, and with its threshold if it has one.
-
-    If the row is to show several values, `which` tells this one apart: "first" or "second".
-    """
-    unit = unit_of(run, name)
-    overall = overall_value(run, name)
-    precision_s = overall.extra.get("precision_s", 0) if overall else 0
-    number = format_measured(measured, unit, precision_s=precision_s) or "not measured"
-    phase = PHASE_LABELS[measured.phase] if measured.phase in PHASES and measured.side not in SIDES else ""
-    value = join_nonempty(" ", number, time_share_words(run, name), _slice(measured), phase)
-
-    is_disturbed = run.verdict and run.verdict.disturbance and depends_on_time(name)
-    polled = f"polled, with a precision of {precision_s:.2g} s" if precision_s else ""
-    bounds = bounds_text(measured)
-    notes = [
-        "disturbed" if is_disturbed else "",
-        f"the {number} may be {bounds}" if which and bounds else bounds,
-        polled,
-        *notes,
-    ]
-    result = ""
+def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> Row:
+    """Return the row of a value. Its remark is its threshold, else what limits its meaning, and else `note`."""
+    number = number_text(run, name, measured) or "not measured"
+    value = printable(join_nonempty(" ", number, time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
-        result, label = measured.result, f"threshold on the {which}" if which else "threshold"
-        notes += [f"{label}: {format_bounds(measured.min, measured.max, unit)}", measured.unanswered]
-    return Row(printable(name), printable(value), printable(join_nonempty("; ", *notes)), result)
+        limits = format_bounds(measured.min, measured.max, unit_of(run, name))
+        return Row(printable(name), value, f"threshold: {limits}", measured.result)
+
+    if run.verdict and run.verdict.disturbance and depends_on_time(name):
+        note = "disturbed"
+    elif precision_s := measured.extra.get("precision_s"):
+        note = f"polled, with a precision of {precision_s:.2g} s"
+    return Row(printable(name), value, printable(note))
 
 
-def _slice(measured: MeasuredValue | ThresholdResult) -> str:
-    """Return words such as "for write on the minority side", or "" for all clients and operations."""
-    subject = join_nonempty(" ", measured.f, measured.type, measured.fault)
-    side = f"the {measured.side} side" if measured.side in SIDES else measured.side
-    return join_nonempty(
-        " ", subject and f"for {subject}", side and f"on {side}", measured.region and f"in {measured.region}"
-    )
+def number_text(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, at_least: str = ">=") -> str:
+    """Format a value with the precision of the metric's overall value, so that all its rows have the same."""
+    precision_s = 0
+    if overall := overall_value(run, name):
+        measured = replace(measured, samples=overall.samples)
+        precision_s = overall.extra.get("precision_s", 0)
+    number = format_measured(measured, unit_of(run, name), at_least=at_least, precision_s=precision_s)
+    return range_text(measured) or number
 
 
-def _availability(run: StoredRun, threshold: ThresholdResult | None) -> Iterator[Row]:
-    """Yield the share during faults with all that it depends on besides the system, and the value of a threshold."""
-    info = run.recording.info
-    measured = overall_value(run, "availability", "faults") or overall_value(run, "availability") or threshold
-    if measured is None:
-        return
-    sides = {side: format_measured(overall_value(run, "availability", "faults", side), "share") for side in SIDES}
-    has_sides = all(sides.values()) and len(set(sides.values())) > 1 and not (threshold and threshold.side)
-    notes = [
-        ", ".join(f"{side} side {share}" for side, share in sides.items()) if has_sides else "",
-        count_text(measured.samples, "operation") if info.is_scripted else "",
-        CLIENT_KINDS["pinned"] if info.client_kind == "pinned" else "",
-        f"default rate {info.default_rate:g}/s" if info.default_rate else "",
-        costly_default(run),
-    ]
-    if threshold and (_slice(threshold) or threshold.phase != measured.phase):
-        first, row = (
-            row_of(run, "availability", measured),
-            row_of(run, "availability", threshold, notes, "second"),
-        )
-        whole = " overall" * (threshold.phase == "all" and not _slice(threshold))
-        yield row._replace(value=f"{first.value}, within {info.timeout:g} s; {row.value}{whole}")
-    else:
-        row = row_of(run, "availability", threshold or measured, notes)
-        yield row._replace(value=f"{row.value}, within {info.timeout:g} s")
+def _scope(run: StoredRun, measured: MeasuredValue | ThresholdResult) -> str:
+    """Return words such as "for write on the minority side", or "" for all clients and operations of the whole run."""
+    words = []
+    if subject := join_nonempty(" ", measured.f, measured.type, measured.fault):
+        words.append(f"for {subject}")
+    if measured.side in SIDES:  # A side exists only during its fault, so the phase would add nothing.
+        return " ".join([*words, f"on the {slice_label(measured.side, has_quorum=run.recording.info.has_quorum)}"])
+    if measured.side:
+        words.append(f"on {measured.side}")
+    if measured.region:
+        words.append(f"in {measured.region}")
+    if measured.phase != "all":
+        words.append(PHASE_LABELS[measured.phase])
+    return " ".join(words)
+
+
+def _availability(run: StoredRun) -> Iterator[Row]:
+    """Yield the share during faults, those of sides and regions, and each other share that has a threshold."""
+    main = overall_value(run, "availability", "faults") or overall_value(run, "availability")
+    shares = [main, *_unequal_sides(run), *_shares_of_regions(run)] if main else []
+
+    # A threshold takes the place of the value that it limits.
+    thresholds_by_scope: dict[str, list[ThresholdResult]] = {}
+    for threshold in thresholds_of(run):
+        if threshold.metric == "availability":
+            thresholds_by_scope.setdefault(_scope(run, threshold), []).append(threshold)
+    values: list[MeasuredValue | ThresholdResult] = []
+    for share in shares:
+        values += thresholds_by_scope.pop(_scope(run, share), []) or [share]
+    values += chain(*thresholds_by_scope.values())
+
+    for value in values:
+        row = row_of(run, "availability", value, _latency_in_region(run, value))
+        if value is values[0]:
+            row = row._replace(value=f"{row.value}, within {run.recording.info.timeout:g} s")
+        elif not _scope(run, value):
+            row = row._replace(value=f"{row.value} overall")
+        yield row
+    if default := costly_default(run):
+        yield Row("availability", default)
+
+
+def _unequal_sides(run: StoredRun) -> list[MeasuredValue]:
+    majority, minority = (overall_value(run, "availability", "faults", side) for side in SIDES)
+    if majority is None or minority is None:
+        return []
+    are_equal = number_text(run, "availability", majority) == number_text(run, "availability", minority)
+    return [] if are_equal else [majority, minority]
+
+
+def _shares_of_regions(run: StoredRun) -> Iterator[MeasuredValue]:
+    for region in list(run.recording.info.regions)[:MAX_REGIONS]:
+        share_in = partial(overall_value, run, "availability", region=region)
+        if share := share_in("faults") or share_in("all"):
+            yield share
+
+
+def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -> str:
+    """Return the median latency that goes with a region's availability, because regions differ most in that."""
+    if not share.region:
+        return ""
+    median_in = partial(overall_value, run, "latency-p50", region=share.region)
+    # If nothing was served, the only answers are those that waited for the end of the fault.
+    if share.value and (median := median_in(share.phase)):
+        return f"p50 {format_measured(median, 'ms')}"
+    if usual := median_in("before") or median_in("after"):
+        return f"p50 {format_measured(usual, 'ms')} without faults"
+    return ""
+
+
+def _highlights(run: StoredRun) -> Iterator[Row]:
+    """Yield the metrics of `highlight` that no other row has."""
+    in_answers = ["availability", "downtime", "lost-writes"]
+    if not run.recording.info.has_clients:
+        in_answers = ["takeover-time", "dual-leader-time"]
+    for name in dict.fromkeys(run.experiment.highlight):
+        measured = overall_value(run, name)
+        if measured and name not in in_answers and not threshold_on(run, name):
+            yield row_of(run, name, measured)
 
 
 def _stable_latency(run: StoredRun) -> Iterator[Row]:
     """Yield how long an element of a set took to appear in all reads, by which Maelstrom rates broadcast programs."""
-    check = run.verdict.checks.get("set-full") if run.verdict else None
-    if run.recording.info.has_real_programs and check and "stable_ms_p50" in check.counts:
-        note = f"median time until all reads have an element; at most {check.counts['stable_ms_max']} ms"
-        yield Row("stable-latency", f"{check.counts['stable_ms_p50']} ms", note)
+    if run.verdict is None or not run.recording.info.has_real_programs:
+        return
+    for check in run.verdict.checks.values():
+        if check.stable_latency_ms:
+            median_ms, longest_ms = check.stable_latency_ms
+            yield Row("stable-latency", f"{median_ms} ms", "median time until all reads have an element")
+            yield Row("stable-latency", f"{longest_ms} ms at most")
 
 
 def _risen_latency(run: StoredRun) -> Iterator[Row]:
-    """Yield the lowest percentile of latency that rose during faults. An outage explains a rise of the higher ones."""
+    """Yield the lowest percentile of latency that rose during faults."""
+    names = ["latency-p50", "latency-p95", "latency-p99"]
     downtime = overall_value(run, "downtime")
-    for name in ("latency-p50",) if downtime and downtime.value else ("latency-p50", "latency-p95", "latency-p99"):
-        measured = (overall_value(run, name, phase) for phase in PHASES)
-        # A lower bound would only repeat the timeout.
-        known = {each.phase: each for each in measured if each and each.value and not each.is_lower_bound}
-        calm, faulty = known.get("before") or known.get("after"), known.get("faults")
+    if downtime and downtime.value:  # The outage already explains a rise of the higher ones.
+        names = ["latency-p50"]
+    for name in names:
+        calm = _exact_latency(run, name, "before") or _exact_latency(run, name, "after")
+        faulty = _exact_latency(run, name, "faults")
         if calm and faulty and (faulty.value or 0) >= LATENCY_RISE * (calm.value or 0):
-            yield row_of(run, name, faulty, [f"{calm.phase} {format_measured(calm, 'ms')}"])
+            yield row_of(run, name, faulty, f"{calm.phase} {format_measured(calm, 'ms')}")
             return
+
+
+def _exact_latency(run: StoredRun, name: str, phase: str) -> MeasuredValue | None:
+    """Return a latency, unless it is a lower bound, which would only repeat the timeout."""
+    latency = overall_value(run, name, phase)
+    return latency if latency and latency.value and not latency.is_lower_bound else None
 
 
 def _busiest_node(run: StoredRun) -> Iterator[Row]:
     """Yield the bottleneck of a simulation with `[cpu]`, unless its busy share has a row already."""
-    shares = run.metrics.values_of("busy-share") if run.metrics else []
-    by_node = {share.node: share.value or 0 for share in shares if share.node and share.phase == "all"}
-    if run.metrics and by_node and "busy-share" not in run.experiment.highlight:
-        node = max(by_node, key=by_node.__getitem__)
-        queue = run.metrics.find("queue-length", node=node)
-        note = printable(f"{node}, the busiest node; its queue held up to {queue.value if queue else 0:.0f}")
-        yield Row("busy-share", format_rounded(by_node[node], "share"), note)
+    if not run.metrics or "busy-share" in run.experiment.highlight:
+        return
+    shares = [share for share in run.metrics.values_of("busy-share") if share.node and share.phase == "all"]
+    if not shares:
+        return
+    busiest = max(shares, key=lambda share: share.value or 0)
+    value = f"{format_rounded(busiest.value or 0, 'share')} at {printable(busiest.node)}, the busiest node"
+    queue = run.metrics.find("queue-length", node=busiest.node)
+    yield Row("busy-share", value, f"its queue held up to {queue.value:.0f}" if queue else "")
 
 
-def _regions(run: StoredRun) -> Iterator[Row]:
-    """Yield the availability and the median latency that the clients of each region saw."""
-    for region in list(run.recording.info.regions)[:MAX_REGIONS]:
-        value = partial(overall_value, run, region=region)
-        if share := value("availability", "faults") or value("availability"):
-            # If nothing was served, the only answers are those that waited for the end of the fault.
-            latency = format_measured(value("latency-p50", share.phase), "ms") if share.value else ""
-            usual = format_measured(value("latency-p50", "before") or value("latency-p50", "after"), "ms")
-            notes = [latency and f"p50 {latency}", usual and f"p50 {usual} without faults" * (share.phase == "faults")]
-            yield row_of(run, "availability", share, notes)
+def _load(run: StoredRun) -> Iterator[Row]:
+    """Yield what the numbers depend on besides the system, unless the file makes it plain."""
+    info, availability = run.recording.info, overall_value(run, "availability")
+    if availability is None:
+        return
+    if info.is_scripted:
+        yield Row("load", f"a script of {count_text(availability.samples, 'operation')}")
+    if info.default_rate:
+        yield Row("load", f"default rate {info.default_rate:g}/s")
+    if info.client_kind == "pinned":
+        yield Row("load", CLIENT_KINDS["pinned"], "they never try another node")

@@ -2,8 +2,9 @@
 
     ✓ PASS  split    raft, 3 nodes, simulation, seed 1                          the verdict
 
-      consistency   no write lost, no stale read; 10 checks passed              the answers, and further rows
-      downtime      0.11 s for the majority, 1.00 s for the clients of n2
+      consistency   no write lost, no stale read (10 checks passed)             the answers, and further rows
+      downtime      0.11 s for the majority
+                    1.00 s for the clients of n2
 
       1.000 s  a partition isolates n2 (leader)                                 what happened
 
@@ -19,13 +20,21 @@ from functools import cached_property
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.details.limits import blind_spots, not_checked, not_tried, untested_notes
 from chaosctl.reports.details.logs import Quotes, quotes_of
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.summary.answers import consistency_row, downtime_row, fault_row
+from chaosctl.reports.summary.answers import (
+    CONSISTENCY,
+    DOWNTIME,
+    FAULT,
+    downtime_rows,
+    fault_row_without_harm,
+    harm_rows,
+)
 from chaosctl.reports.summary.reasons import doubts_of, is_fixed, reasons_of, remarks_of
 from chaosctl.reports.summary.rows import Row, metric_rows
 from chaosctl.reports.timeline.episodes import Episodes, episodes_of
@@ -58,12 +67,8 @@ class Summary:
     """The system, the runtime and the seed."""
     description: str
 
-    consistency: Row
-    """Was data harmed?"""
-    downtime: Row
-    """For how long was the system down?"""
-    fault: Row | None
-    """Which fault did it? Only a failure has this row."""
+    answer_rows: list[Row]
+    """Was data harmed, which fault did it, and for how long was the system down?"""
     metrics: list[Row]
 
     reasons: list[str]
@@ -79,7 +84,23 @@ class Summary:
 
     @property
     def rows(self) -> list[Row]:
-        return [self.consistency, self.downtime, *([self.fault] if self.fault else []), *self.metrics]
+        return [*self.answer_rows, *self.metrics]
+
+    # Each answer as a single row, for formats that have room for only one.
+
+    @property
+    def consistency(self) -> Row:
+        return _joined([row for row in self.answer_rows if row.name == CONSISTENCY], ", ")
+
+    @property
+    def downtime(self) -> Row:
+        return _joined([row for row in self.answer_rows if row.name == DOWNTIME], ", ")
+
+    @property
+    def fault(self) -> Row | None:
+        """Only a failure has this answer."""
+        rows = [row for row in self.answer_rows if row.name == FAULT]
+        return _joined(rows, "; ") if rows else None
 
     @property
     def answers(self) -> str:
@@ -127,7 +148,7 @@ class Summary:
         return outline_of(self.diagram, self.facts, info.nodes) if info.key_messages or info.key_events else None
 
     @property
-    def quotes(self) -> Quotes | None:
+    def quotes(self) -> list[Quotes]:
         return quotes_of(self.run)
 
 
@@ -142,9 +163,10 @@ def summary_of(run: StoredRun) -> Summary:
 def _summarize(run: StoredRun) -> Summary:
     verdict, recording = run.verdict, run.recording
     is_counterexample = recording.info.is_counterexample  # It has neither the faults of its file nor true times.
-    word = "broken" if verdict is None else NO_CHECK_FAILED if is_fixed(run) else verdict.verdict
-    left_out = {"Not checked": not_checked(recording), "Not tried": not_tried(recording)}
-    brief_limits = [f"{title}: {abbreviate(list(names))}." for title, names in left_out.items() if names]
+    word = _verdict_word(run)
+    answer_rows = [*harm_rows(run), *downtime_rows(run)]
+    if word == "fail" and not any(row.name == FAULT for row in answer_rows):
+        answer_rows.append(fault_row_without_harm(run))
     reproduction = run.folder / REPRODUCTION_FILE
     return Summary(
         run=run,
@@ -154,17 +176,35 @@ def _summarize(run: StoredRun) -> Summary:
         is_expected=verdict is not None and verdict.as_expected,
         tested=_tested_text(run),
         description="" if is_counterexample else printable(first_paragraph(run.experiment.description)),
-        consistency=consistency_row(run),
-        downtime=downtime_row(run),
-        fault=fault_row(run) if word == "fail" else None,
+        answer_rows=answer_rows,
         metrics=[] if is_counterexample else metric_rows(run),
         reasons=_sentences(reasons_of(run)),
         doubts=_sentences(doubts_of(run)),
         remarks=_sentences(remarks_of(run)),
         limits=untested_notes(recording),
-        brief_limits=[] if word == "fail" else _sentences([*blind_spots(recording), *brief_limits]),
+        brief_limits=[] if word == "fail" else _sentences(_brief_limits(recording)),
         reproduce_command=rerun_command(reproduction) if reproduction.is_file() else "",
     )
+
+
+def _verdict_word(run: StoredRun) -> str:
+    if run.verdict is None:
+        return "broken"
+    return NO_CHECK_FAILED if is_fixed(run) else run.verdict.verdict
+
+
+def _joined(rows: list[Row], separator: str) -> Row:
+    notes = dict.fromkeys(row.note for row in rows)
+    result = next((row.result for row in rows if row.result), "")
+    return Row(rows[0].name, separator.join(row.value for row in rows), join_nonempty("; ", *notes), result)
+
+
+def _brief_limits(recording: Recording) -> Iterable[str]:
+    yield from blind_spots(recording)
+    if names := not_checked(recording):
+        yield f"Not checked: {abbreviate(list(names))}."
+    if names := not_tried(recording):
+        yield f"Not tried: {abbreviate(list(names))}."
 
 
 def _sentences(texts: Iterable[str]) -> list[str]:

@@ -55,20 +55,24 @@ def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[Renderab
     if first.cell_len + len(tested := f"    {summary.tested}") <= width:
         yield from (first.append(tested), "")
     else:
-        yield from (first, paragraph_of(summary.tested, width))
+        yield from (first, paragraph_of(summary.tested, width), "")
 
     column = INDENT + min(width // 3, max(len(row.name) for row in summary.rows)) + COLUMN_GAP
+    previous_name = ""
     for row in summary.rows:
         style = verdict_style(row.result, is_expected=summary.is_expected) if row.result else ""
-        name = f"{symbols.verdicts.get(row.result, ' ')} {row.name} ".ljust(column)
+        label = "" if row.name == previous_name and not row.result else row.name
+        previous_name = row.name
+        name = f"{symbols.verdicts.get(row.result, ' ')} {label} ".ljust(column)
         text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
         yield Text.assemble((name, style), text, overflow="fold")
 
     if summary.reasons:
         yield from ("", *(paragraph_of(reason, width) for reason in summary.reasons))
-    if summary.quotes:
-        yield _quotes_block(summary.quotes, width)
-    yield from (paragraph_of(doubt, width, sign="!") for doubt in summary.doubts)
+    for quotes in summary.quotes:
+        yield from ("", _quotes_block(quotes, width))
+    if summary.doubts:
+        yield from ("", *(paragraph_of(doubt, width, sign="!") for doubt in summary.doubts))
 
 
 def command_lines(commands: Mapping[str, str]) -> list[Text]:

@@ -19,11 +19,8 @@ from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.facts import fact_rows
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 
-PASS_ROWS = 16
-"""For a pass with one fault."""
-
 SCREEN_ROWS = 23
-"""For any other run. A terminal has 24 rows, and the next prompt takes one."""
+"""A terminal has 24 rows, and the next prompt takes one."""
 
 MIN_TIMELINE_ROWS = 3
 MAX_PROBLEMS = 3
@@ -42,18 +39,21 @@ def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
     problems = problem_lines(run)
     if len(problems) > MAX_PROBLEMS:
         problems[MAX_PROBLEMS - 1 :] = [f"The report has {len(problems) - MAX_PROBLEMS + 1} more problems."]
-    top = [*parts.opening(summary, symbols, width), *(parts.paragraph_of(each, width, sign="!") for each in problems)]
+    top = list(parts.opening(summary, symbols, width))
+    if problems:
+        top += ["", *(parts.paragraph_of(each, width, sign="!") for each in problems)]
     commands = {
         "Reproduce": summary.reproduce_command,
         "More faults": longer_command if is_pass and may_hide_bug else "",
         "Next": summary.next_command(),
     }
-    bottom = [*(parts.paragraph_of(each, width) for each in summary.brief_limits), *parts.command_lines(commands)]
+    bottom: list[RenderableType] = [*parts.command_lines(commands)]
+    if summary.brief_limits:
+        bottom = [*(parts.paragraph_of(each, width) for each in summary.brief_limits), "", *bottom]
 
-    rows = PASS_ROWS if is_pass and len(Phases.of(run.recording).faults) == 1 else SCREEN_ROWS
-    for limit in range(rows, MIN_TIMELINE_ROWS - 1, -1):
+    for limit in range(SCREEN_ROWS, MIN_TIMELINE_ROWS - 1, -1):
         screen = Group(*top, _what_happened(summary, symbols, width, limit), *bottom)
-        if len(console.render_lines(screen, pad=False)) <= rows:
+        if len(console.render_lines(screen, pad=False)) <= SCREEN_ROWS:
             break
     console.print(screen, crop=False)
 
@@ -69,7 +69,7 @@ def one_line(run: StoredRun, symbols: Symbols) -> Text:
 def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -> RenderableType:
     """Return about `limit` rows: the steps of a protocol, the diagram of a failure, the steps of a plan, or facts."""
     if outline := summary.outline:
-        return parts.outline_block(outline, outline.shortened(limit), symbols, width)
+        return Group("", parts.outline_block(outline, outline.shortened(limit), symbols, width), "")
     diagram = summary.diagram if summary.verdict == "fail" else None
     if diagram and isinstance(last := diagram.steps[-1], Note) and last.kind == "violation":
         steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.

@@ -20,9 +20,10 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
-from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.analysis.metrics.gaps import Gap, notable_outages
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.wording.fault_text import name_and_kind
-from chaosctl.reports.wording.formatting import time_ticks
+from chaosctl.reports.wording.formatting import slice_label, time_ticks
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
@@ -66,7 +67,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
         return []
     phases = Phases.of(run.recording)
     faults = list(_faults_by_kind(phases.faults))
-    sides = {f"{side} side": side for side in phases.named_sides}
+    sides = {slice_label(side, has_quorum=run.recording.info.has_quorum): side for side in phases.named_sides}
 
     labels = ["availability", *sides, *(label for label, _ in faults)]
     longest_label = max(map(len, labels))

@@ -24,8 +24,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.reports.details.aftermath import blamed_faults
 from chaosctl.reports.details.evidence import MAX_FINDINGS
-from chaosctl.reports.details.harm import blamed_faults, failed_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.facts import facts_of, roles_at
 from chaosctl.reports.timeline.steps import (
@@ -139,7 +140,7 @@ class Episodes(NamedTuple):
         outages, takeovers = outages_of(recording), {each.fault.row.occurrence for each in leader_failures(recording)}
 
         def badness(each: Episode) -> tuple[bool, bool, int, bool, float]:
-            gaps = [] if each.start_ns in dict(outages.stops_of_majority) else outages.of_faults(each.faults)
+            gaps = outages.of_faults(each.faults)
             down_s = max((gap.seconds for gap in gaps), default=0)
             is_takeover = each.faults[-1].row.occurrence in takeovers
             return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s

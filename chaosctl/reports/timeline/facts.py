@@ -34,7 +34,7 @@ from chaosctl.reports.timeline.milestones import milestones_of
 from chaosctl.reports.timeline.outages import clients_text, listed_outages, share_text
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.fault_text import describe_damage, describe_ineffective, fault_clause
-from chaosctl.reports.wording.formatting import join_nonempty, span_text, time_text
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
@@ -216,7 +216,7 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
             is_later = takeover is not None and term.end_ns > takeover.start_ns
             yield Fact(term.end_ns, f"{term.node} steps down", (term.node,), "steps-down", is_detail=is_later)
     for start_ns, end_ns, (old_leader, *successors) in overlaps:
-        length = span_text((end_ns - start_ns) / NS_PER_S)
+        length = time_text(end_ns - start_ns)
         others = name_nodes(successors)
         if polling_precision_ns(recording):
             yield Fact(start_ns, f"{old_leader} goes on claiming to lead beside {others} for {length}")
@@ -235,9 +235,7 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
     for outage, homes in listed_outages(recording):
         clients = clients_text(recording, outage.f, homes)
         at_least = "at least " if outage.is_open else ""
-        yield Fact(
-            outage.start_ns, f"{clients} are not served for {at_least}{span_text(outage.seconds)}", is_detail=True
-        )
+        yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_detail=True)
         is_over = outage.end_ns == outage.at_most[1] and not outage.is_open
         if homes:  # After a partition, the first answer may go to a client from the other side.
             is_over &= any((home, outage.end_ns) in answers for home in homes)

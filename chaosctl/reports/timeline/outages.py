@@ -7,68 +7,79 @@ from collections.abc import Collection, Iterator, Sequence
 from heapq import nlargest
 from operator import attrgetter
 
-from chaosctl.analysis.history.phases import MINORITY, FaultPeriod
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import overlapping_spans
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
-from chaosctl.analysis.metrics.outages import Gap, notable_outages, outages_of
+from chaosctl.analysis.metrics.gaps import Gap, notable_outages
+from chaosctl.analysis.metrics.outages import outages_of, parts_within
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.wording.formatting import format_measured, join_nonempty
+from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.support.units import NS_PER_S
 
 
-def downtime_phrases(recording: Recording, length: str) -> Iterator[str]:
-    """Yield the `length` of the longest outage with whom it hit, and then what was worse for some clients."""
-    outages, phases = outages_of(recording), demand_of(recording).phases
-    counted = notable_outages(outages.select(Slice()))
-    longest = max(counted, key=attrgetter("seconds"), default=None)
-    of_few = [(gap, homes) for gap, homes in listed_outages(recording) if homes and gap not in outages.of_system]
-    cut_off = [gap for gap in notable_outages(outages.select(Slice(side=MINORITY))) if gap not in counted]
-    has_minority = bool(cut_off and of_few) and any(side.is_majority for side in phases.sides)
+def longest_outage_phrase(recording: Recording) -> str:
+    """Return whom the longest outage hit and after which fault, unless that is obvious."""
+    words = []
+    longest = _longest_outage(recording)
+    if longest and longest.f:
+        words.append(f'for "{longest.f}" operations')
+    elif _cut_off_outages(recording):
+        phases = demand_of(recording).phases
+        has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
+        words.append("for the majority" if has_majority else "for the side that went on")
+    fault = fault_behind_downtime(recording)
+    if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.is_stepwise):
+        words.append(f"after {fault.row.name}")
+    return " ".join(words)
 
-    fault = fault_behind_downtime(recording) if len(phases.faults) > 1 else None
-    kind = f'for "{longest.f}" operations' if longest and longest.f else ""
-    yield join_nonempty(
-        " ", length, kind or "for the majority" * has_minority, f"after {fault.row.name}" if fault else ""
-    )
-    if longest is None:
-        yield from _our_stop(recording)
-    longest_s = longest.seconds if longest else 0
-    for gap, homes in nlargest(1, of_few, key=lambda each: each[0].seconds):
-        if has_minority or gap.seconds > longest_s:
-            yield f"{outage_text(recording, [gap])} for the {clients_text(recording, gap.f, homes)}"
+
+def further_outages(recording: Recording) -> Iterator[tuple[str, str]]:
+    """Yield what the system's longest outage says nothing about, each as a value and a remark."""
+    outages = outages_of(recording)
+    counted = notable_outages(outages.select(Slice()))
+    longest_s = max((outage.seconds for outage in counted), default=0)
+    if len(counted) > 1:
+        yield f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages"
+
+    # Some clients: those that were cut off, or any that suffered for longer than all together.
+    for gap, homes in nlargest(1, _outages_of_few(recording), key=lambda each: each[0].seconds):
+        if gap.seconds > longest_s or _cut_off_outages(recording):
+            yield f"{outage_text(recording, [gap])} for the {clients_text(recording, gap.f, homes)}", ""
+
+    # Some operations, if more of them failed than the longest outage has cost.
     for period in nlargest(1, degraded_periods(recording), key=lambda each: len(each.unserved)):
         length_s = (period.end_ns - period.start_ns) / NS_PER_S
-        if length_s * len(period.unserved) / period.due_count > longest_s:  # It has cost more than that outage.
-            yield f"but only {share_text(recording, period)} served for {length_s:.1f} s"
+        if length_s * len(period.unserved) / period.due_count > longest_s:
+            yield f"but only {share_text(recording, period)} served for {length_s:.2f} s", ""
+
+    if held := notable_outages(parts_within(outages.of_system, outages.held_spans)):
+        yield f"{sum(outage.seconds for outage in held):.2f} s left out", "chaosctl itself held the system down"
 
 
 def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
     """Return the last fault before the longest outage began. A later one, such as a promotion, may be the cure."""
-    for outage in nlargest(1, notable_outages(outages_of(recording).select(Slice())), key=attrgetter("seconds")):
-        first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
-        return last_fault_before(max(outage.start_ns, first_ns), recording)
-    return None
+    outage = _longest_outage(recording)
+    if outage is None:
+        return None
+    first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
+    return last_fault_before(max(outage.start_ns, first_ns), recording)
 
 
-def downtime_notes(recording: Recording) -> Iterator[str]:
-    """Yield the outages that the longest one says nothing about."""
-    outages = outages_of(recording)
-    counted = notable_outages(outages.select(Slice()))
-    if len(counted) > 1:
-        yield f"{len(counted)} outages, {sum(outage.seconds for outage in counted):.1f} s in all"
-    if counted:
-        yield from _our_stop(recording)
+def _longest_outage(recording: Recording) -> Gap | None:
+    return max(notable_outages(outages_of(recording).select(Slice())), key=attrgetter("seconds"), default=None)
 
 
-def _our_stop(recording: Recording) -> Iterator[str]:
-    outages = outages_of(recording)
-    ours = [gap for gap in outages.of_system if overlapping_spans(outages.stops_of_majority, gap.at_most)]
-    if text := outage_text(recording, ours):
-        yield f"{text} when chaosctl stopped {'a majority' if recording.info.nodes[1:] else 'the only node'}"
+def _outages_of_few(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
+    of_system = outages_of(recording).of_system
+    return [(gap, homes) for gap, homes in listed_outages(recording) if gap not in of_system]
+
+
+def _cut_off_outages(recording: Recording) -> list[Gap]:
+    is_cut_off = outages_of(recording).is_cut_off
+    return [gap for gap, _homes in _outages_of_few(recording) if any(map(is_cut_off, gap.missed))]
 
 
 def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
@@ -76,6 +87,7 @@ def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
     return format_measured(downtime_of(gaps, demand_of(recording).phases), "s") if notable_outages(gaps) else ""
 
 
+@cached_per_recording
 def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
     """Return the outages that a timeline shows, each with the homes of its clients, or with none for all clients.
 
@@ -85,7 +97,7 @@ def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
     listed: list[tuple[Gap, Collection[str]]] = []
     for outage in notable_outages(outages.of_system):
         side = phases.side_of(outage.missed[0].home, outage.start_ns)
-        listed.append((outage, side.homes if side and side.is_majority and phases.are_nodes_peers else ()))
+        listed.append((outage, side.homes if side in outages.sides_that_go_on else ()))
 
     told = {call.invoked.index for gap in outages.of_system if gap.seconds for call in gap.missed}
     told |= {call.invoked.index for period in degraded_periods(recording) for call in period.unserved}

@@ -14,12 +14,11 @@ from collections.abc import Collection
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue
 from chaosctl.analysis.history.files.search_documents import ColumnValue
+from chaosctl.analysis.history.phases import MAJORITY, MINORITY, side_label
 from chaosctl.support.text import with_unit
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
-    "majority": "majority side",
-    "minority": "minority side",
     "fail": "failed",
     "info": "indeterminate",
     "refused": "correctly refused",
@@ -37,8 +36,8 @@ PHASE_LABELS = {"before": "before faults", "faults": "during faults", "after": "
 PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
 
-MIN_WIDTH_S, MIN_WIDTH_SHARE = 0.05, 0.15
-"""The bounds of a time are shown if their distance exceeds both this time, and this share of the upper one."""
+MIN_WIDTH_S = 0.05
+"""Bounds of a time that are closer to each other matter only to a threshold."""
 
 FEW_SAMPLES = 200
 """A share of so few samples is shown in whole percent."""
@@ -102,8 +101,8 @@ def format_measured(
     def digits(number: float) -> str:
         if unit == "share" and measured.samples <= FEW_SAMPLES and not 0 < number < 0.01:
             return f"{_percent_rounded_down(number, decimals=0):g} %"
-        if (error_s := max(high - low, precision_s)) >= 0.01 and number >= MIN_WIDTH_S:
-            return f"{number:.{1 if error_s >= 0.1 else 2}f} s"
+        if unit == "s" and number:  # Never in ms, because times stand in a column. One with bounds is less precise.
+            return f"{number:.2f} s" if measured.bounds or precision_s >= 0.01 else f"{number:.3f} s"
         return format_rounded(number, unit)
 
     for limit in limits:
@@ -126,17 +125,32 @@ def with_bounds(text: str, value: float, upper_bound_s: float, *, is_lower_bound
     if is_lower_bound:
         return f">= {text}"
     if upper_bound_s and value < min(MIN_WIDTH_S, upper_bound_s / 2):
-        return f"under {math.ceil(100 * upper_bound_s) / 100:g} s"
+        return f"under {math.ceil(100 * upper_bound_s) / 100:.2f} s"
     return text
 
 
-def bounds_text(measured: MeasuredValue | ThresholdResult) -> str:
-    """Return "between 0.2 and 0.9 s" if the bounds of a time differ enough to matter, and otherwise ""."""
-    low, high = measured.bounds or (0, 0)
-    is_told = measured.is_lower_bound or (measured.value or 0) < MIN_WIDTH_S  # By `with_bounds`.
-    if is_told or high - low <= max(MIN_WIDTH_S, MIN_WIDTH_SHARE * high):
+def range_text(measured: MeasuredValue | ThresholdResult) -> str:
+    """Return the bounds of a time as "0.20 to 0.90 s" if they could change a reader's mind, and otherwise "".
+
+    That is so if a threshold lies between them, or if the truth may be half or twice of the value.
+    """
+    if not measured.bounds or measured.value is None or measured.is_lower_bound:
         return ""
-    return f"between {math.floor(100 * low) / 100:g} and {math.ceil(100 * high) / 100:g} s"
+    low, high = measured.bounds
+    if measured.value < min(MIN_WIDTH_S, high / 2):  # `with_bounds` calls that "under 0.16 s".
+        return ""
+    matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
+    if isinstance(measured, ThresholdResult):
+        for limit in (measured.min, measured.max):
+            matters |= limit is not None and low < limit < high
+    return f"{math.floor(100 * low) / 100:.2f} to {math.ceil(100 * high) / 100:.2f} s" if matters else ""
+
+
+def slice_label(name: str, *, has_quorum: bool) -> str:
+    """Return the display name of a slice."""
+    if name in (MAJORITY, MINORITY):
+        return side_label(name, has_quorum=has_quorum)
+    return SLICE_LABELS.get(name, name)
 
 
 def format_ratio(ratio: float) -> str:

@@ -220,6 +220,8 @@ class PatternSubject(Subject):
         }
         members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
+        # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
+        can_exclude = (election_quorum or 0) + (quorum or 0) > len(members)
         events = vocabulary.classes_by_name(roles, Event)
         key_steps = {} if self.experiment.system.broken else pattern.key_steps
         return replace(
@@ -229,6 +231,7 @@ class PatternSubject(Subject):
             members=members,
             quorum=quorum,
             election_quorum=election_quorum,
+            ignores_quorum=quorum is not None and not (options.uses_quorum() and can_exclude),
             election_messages=pattern.election_messages,
             message_captions=vocabulary.captions(roles, Message),
             event_captions=vocabulary.captions(roles, Event),

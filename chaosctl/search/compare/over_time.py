@@ -12,7 +12,7 @@ from statistics import fmean
 import msgspec
 
 from chaosctl.analysis.history.files.search_documents import Series
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import Phases, side_label
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -32,6 +32,7 @@ class Timeline(msgspec.Struct):
     """By kind."""
     anomalies: dict[str, list[int]] = {}
     """When each stale read began, and when each lost write was acknowledged."""
+    has_quorum: bool = True
 
     @classmethod
     def of(cls, run: RunResult, metrics: dict[str, float]) -> "Timeline":
@@ -39,7 +40,7 @@ class Timeline(msgspec.Struct):
         phases = Phases.of(recording)
         length_ns = window_length_ns(phases.end_ns)
         count = math.ceil(phases.end_ns / length_ns)
-        timeline = cls(phases.end_ns, {})
+        timeline = cls(phases.end_ns, {}, has_quorum=recording.info.has_quorum)
         for side in ("", *phases.named_sides):
             timeline.availability[side] = availability_windows(recording, count, side, length_ns=length_ns)
         for fault in phases.faults:
@@ -73,7 +74,8 @@ def mean_series(runs: Sequence[Timeline], length_ns: int) -> Iterator[Series]:
         shares = [((window.start_ns, window.end_ns), window.share) for window in windows if window.share is not None]
         if shares:
             means = [_mean([share for time, share in shares if _overlap(span, time)]) for span in spans]
-            yield Series(kind="availability", name=f"{side} side" if side else "availability", values=means)
+            name = side_label(side, has_quorum=runs[0].has_quorum) if side else "availability"
+            yield Series(kind="availability", name=name, values=means)
 
     for name in sorted({name for run in runs for name, times_ns in run.anomalies.items() if times_ns}, reverse=True):
         times_ns = [time_ns for run in runs for time_ns in run.anomalies.get(name, ())]

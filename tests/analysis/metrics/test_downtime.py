@@ -8,8 +8,9 @@ import pytest
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.downtime import Downtime
+from chaosctl.analysis.metrics.gaps import notable_outages
 from chaosctl.analysis.metrics.metric import Observed
-from chaosctl.analysis.metrics.outages import notable_outages, outages_of
+from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
 from tests.analysis.metrics.run_builder import MS, RunBuilder

@@ -15,7 +15,7 @@ def test_only_repeated_runs_of_a_task_count():
     assert repeats == {"all": 3, "before": 0, "faults": 2, "after": 1}
 
 
-def test_a_task_missing_from_any_final_audit_is_lost():
+def test_only_an_answered_task_that_a_final_audit_lacks_is_a_lost_write():
     run = RunBuilder(workload="tasks")
     run.event(100, "n1", "accepted", epoch=1, task=1)
     run.event(110, "n1", "accepted", epoch=1, task=2)
@@ -28,7 +28,7 @@ def test_a_task_missing_from_any_final_audit_is_lost():
     third_task, first_audit, second_audit = (row for row in run.recording.operations if row.type == "ok")
     third_task.value = {"task": 3, "run": "a"}
     first_audit.value = {"1": "a", "2": "a", "3": "a"}
-    second_audit.value = {"1": "a", "3": "a"}
+    second_audit.value = {"1": "a"}
 
     assert run.value("lost-writes") == 1
 

@@ -75,6 +75,14 @@ def test_searches_are_listed_although_they_wrote_no_page_and_no_run():
     assert all("100 % of operations" in words(entry) for entry in others)
 
 
+def test_the_report_of_one_experiment_writes_no_page_of_another():
+    chaosctl("run", "--simulate", experiment("a"), experiment("b"))
+    chaosctl("report", "--html", "a")
+
+    assert list(RESULTS.glob("*/latest/report.html")) == [RESULTS / "a/latest/report.html"]
+    assert ["href=" in entry for entry in index()] == [True, False]
+
+
 def test_lower_bounds_and_missing_values_do_not_look_exact():
     chaosctl("run", "--simulate", experiment("a", TOO_SLOW))
     file = RESULTS / "a/latest/metrics.json"
@@ -83,7 +91,7 @@ def test_lower_bounds_and_missing_values_do_not_look_exact():
     chaosctl("report", "--html")
 
     (entry,) = index()
-    assert words(entry).endswith("checks passed >= 2 s")
+    assert words(entry).endswith("checks passed >= 2.000 s")
     assert "<circle" not in entry
 
 

@@ -55,7 +55,7 @@ from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, overdue, passed, violated
 from chaosctl.node.messages import RUNNER
 
 
@@ -66,6 +66,7 @@ class ElectionSafety:
     unknown if two of its nodes led in one term, but one after the other, and the second went on to a higher term.
     """
 
+    harm = Harm("two leaders in one term", is_main=False)
     timing = Timing.NO_ORDER
     needs = (Reported("became_leader"), Terms())
 

@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consensus.tasks import TaskId
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
@@ -26,7 +28,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
 from chaosctl.faults.node_faults import Operator
 
 
@@ -79,6 +81,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
+    harm = Harm("two leaders at work", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("finished"), Succeeded("task"))
 
@@ -100,6 +103,7 @@ class OneLeaderServes:
 class RecoveryPoint:
     """A new leader knows every task that clients have an answer for."""
 
+    harm = Harm("finished task forgotten", counted_as=("lost-writes",), is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("serving"), Sent("task"))
 
@@ -172,9 +176,10 @@ def _pair_with_highest_epoch_before(tasks: list[_ServedTask]) -> Iterator[tuple[
 def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_count: int) -> CheckResult:
     """Report a leader that began with fewer completed tasks than clients had answers for."""
     answer_text = f"task {newest_answer.value['task']} was answered, the newest of {answered_count},"
-    return violated(
+    finding = violated(
         f"New leader {leader.node} knew {leader.done} completed tasks, but clients had answers for {answered_count}.",
         operation_evidence(newest_answer, answer_text),
         event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
         lost=answered_count - leader.done,
     )
+    return replace(finding, tells_loss=True)

@@ -27,12 +27,13 @@ from chaosctl.analysis.history.event_types.consensus import (
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
 
 
 class LogAgreement:
     """All nodes apply the same command at each index of the log, without gaps."""
 
+    harm = Harm("replicas that stay different", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Reported("applied"),)
 

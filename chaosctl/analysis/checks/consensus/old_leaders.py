@@ -35,7 +35,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -45,6 +45,7 @@ class OneEffectiveLeader:
     If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
     """
 
+    harm = Harm("two leaders at work", counted_as=("damaging-writes",), is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
@@ -60,6 +61,7 @@ class LeasesDisjoint:
     The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
     """
 
+    harm = Harm("two leaders at work", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 

@@ -56,7 +56,7 @@ from chaosctl.analysis.history.membership import is_possible_quorum
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
 
 
 class PromiseKept:
@@ -124,6 +124,7 @@ class Agreement:
     learns B. It also fails if one learner changes its mind.
     """
 
+    harm = Harm("two values chosen", is_main=False)
     rank = Rank.DATA
     timing = Timing.NO_ORDER
     needs = ()

@@ -20,12 +20,12 @@ from chaosctl.analysis.history.event_types.runner import StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import LeaderFailure, Overlap, leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
+from chaosctl.analysis.history.quorums import Quorum
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
-from chaosctl.node.pattern import majority
+from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested, violated
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
@@ -53,6 +53,7 @@ class LeaderReplaced:
     that no node takes over, the plan repeats the fault after a rest of `recovery_timeout`. Only that repetition counts.
     """
 
+    harm = Harm("leader left without a successor", is_outage=True)
     timing = Timing.TRUE_TIMES
     needs = (CompleteRun(), AwaitedTakeover())
 
@@ -68,7 +69,7 @@ class LeaderReplaced:
             rivals = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
             voters = {*min(rivals or [recording.info.nodes], key=len)}
             damaged = damaged_nodes(recording, fault.end_ns) & voters - {old_term.node}
-            has_majority = len(voters - damaged) - 1 >= majority(len(voters))
+            has_majority = Quorum.more_than_half_of(voters).is_met_by(voters - damaged - {old_term.node})
             if damaged and not has_majority:
                 result = untested(
                     f"{why} Without {', '.join(sorted(damaged))}, where a file is damaged, the others are no majority. "
@@ -96,6 +97,7 @@ class LeaderStepsDown:
     `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
     """
 
+    harm = Harm("lasting split brain", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 

@@ -13,6 +13,8 @@ For example, a leader answers before its successor knows the result:
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -23,7 +25,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
 from chaosctl.support.units import to_ns
 
 TaskId = str
@@ -36,6 +38,7 @@ _Proof = Operation | TaskAccepted
 class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
+    harm = Harm("task lost", counted_as=("lost-writes",))
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("task"), CompleteRun())
@@ -63,6 +66,7 @@ class OneEffectATask:
     while a node records the result of the second.
     """
 
+    harm = Harm("effect applied twice")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Sent("task"),)
@@ -87,11 +91,13 @@ def _report_lost_tasks(recording: Recording, audit: Call, missing: dict[TaskId, 
     proof = missing[task]
     if isinstance(proof, Operation):
         why = f"Task {task} was answered, but the final audit does not list it."
-        return violated(why, operation_evidence(proof, f"task {task} was answered"), listing, lost=len(missing))
+        finding = violated(why, operation_evidence(proof, f"task {task} was answered"), listing, lost=len(missing))
+        return replace(finding, tells_loss=True)
     why = f"Task {task} was accepted, but the final audit does not list it."
-    finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, lost=len(missing))
-    # No client has an answer, so the task may still be running. This fails only if it had enough time.
-    # That time starts anew with each task that workers still finish from a backlog, for which no client waits any more.
+    finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, unfinished=len(missing))
+    finding = replace(finding, harm=Harm("accepted task never done"))
+
+    # No client has an answer, so the task may only wait in a queue. Workers drain that even when no client waits.
     clients_gone_ns = recording.info.end_ns + to_ns(recording.info.timeout)
     finished_ns = (event.time for event in events_of(recording, TaskFinished))
     backlog_ns = [time_ns for time_ns in finished_ns if clients_gone_ns < time_ns <= audit.invoked.time]

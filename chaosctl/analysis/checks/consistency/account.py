@@ -18,6 +18,8 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
@@ -27,7 +29,7 @@ from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSave
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
 
 ENTRY_OPERATIONS = ("deposit", "withdraw")
 MAX_SHOWN_LOST_ENTRIES = 5
@@ -36,6 +38,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
+    harm = Harm("write lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
@@ -88,6 +91,7 @@ class AcknowledgedCopied:
 class StatementOrder:
     """Every answer fits the order of the final statement: the account was linearizable."""
 
+    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
@@ -115,6 +119,7 @@ class StatementOrder:
 class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
+    harm = Harm("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("withdraw"),)
@@ -206,7 +211,7 @@ def _report_lost_entries(
     recording: Recording, statement: _Statement, lost: list[Call], acknowledged_count: int
 ) -> CheckResult:
     entries_are = "entry is" if len(lost) == 1 else "entries are"
-    return violated(
+    finding = violated(
         f"{len(lost)} acknowledged account {entries_are} missing from the final statement.",
         *map(_acknowledgement_evidence, lost[:MAX_SHOWN_LOST_ENTRIES]),
         *_discard_evidence(recording, _entry_of(lost[0])),
@@ -214,6 +219,7 @@ def _report_lost_entries(
         lost=len(lost),
         acknowledged=acknowledged_count,
     )
+    return replace(finding, tells_loss=True)
 
 
 def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:

@@ -18,6 +18,7 @@ from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
@@ -26,8 +27,8 @@ from chaosctl.support.units import NS_PER_S
 class MinoritySilent:
     """A side of a partition without a majority completes no operation that starts there.
 
-    Only nodes that vote count. With `tie_breaker`, half of them is enough on the side of that node. A leader may use a
-    lease that it got before the partition.
+    Only nodes that vote count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
+    that node. A leader may use a lease that it got before the partition.
     """
 
     timing = Timing.TRUE_TIMES  # It compares requests with the periods of partitions and leases.
@@ -75,31 +76,25 @@ def _sent_ns(call: Call) -> int:
     return call.invoked.time
 
 
-def _voters(recording: Recording) -> set[str]:
-    return set(recording.info.members or recording.info.nodes)
-
-
 def _minority_sides(recording: Recording) -> Iterator[_Minority]:
-    """Yield the sides of each partition that have fewer voters than the rest, or as many and no tie-breaker."""
+    """Yield the sides of each partition that were no majority."""
     info = recording.info
-    voters = _voters(recording)
     for fault in fault_periods(recording, info.end_ns):
         # A lease from before the partition may be valid for `lingers` more seconds. Until then, a minority may serve.
         start_ns = fault.start_ns + round(info.lingers * NS_PER_S)
         is_partition = len(fault.row.groups) >= 2
         if not is_partition or start_ns >= fault.end_ns:
             continue
+        # A change of the members or of the leader may have been under way when the partition began.
+        quorums = [quorum_at(recording, fault.start_ns), quorum_at(recording, fault.end_ns)]
         for group in fault.row.groups:
-            inside = len(voters.intersection(group))
-            outside = len(voters.difference(group))
-            loses_tie = inside == outside and info.options.get("tie_breaker") not in group
-            if inside < outside or loses_tie:
+            if not any(quorum.is_met_by(group) for quorum in quorums):
                 yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
 
 
 def _report_minority_answer(recording: Recording, call: Call, side: _Minority) -> CheckResult:
     request = call.invoked
-    voters = _voters(recording)
+    voters = quorum_at(recording, side.start_ns).voters
     noun = "nodes" if len(voters) == len(recording.info.nodes) else "voters"
     size = f"{len(side.nodes & voters)} of {len(voters)} {noun}"
     sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")

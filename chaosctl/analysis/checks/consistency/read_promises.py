@@ -26,7 +26,7 @@ from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.registers import eventually_lost, split_key_value
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, passed, violated
 
 _Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
 """The writes that may have taken effect, by key and by the JSON of their value, oldest first."""
@@ -39,6 +39,7 @@ class CacheReads:
     return 2 or nothing, but not 1.
     """
 
+    harm = Harm("wrong answer", is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
@@ -64,6 +65,7 @@ class EventualReads:
     - With `promise = "cache"`, the only rule is that reads return written values.
     """
 
+    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())

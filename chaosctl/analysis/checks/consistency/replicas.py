@@ -20,6 +20,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -30,12 +32,13 @@ from chaosctl.analysis.history.events import events_of, json_key, was_emitted
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import encoded_siblings, final_values, surviving_writes
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, passed, violated
 
 
 class Convergence:
     """At the end, all nodes return the same value for each key."""
 
+    harm = Harm("replicas that stay different", is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 
@@ -65,6 +68,7 @@ class NoLostUpdate:
     - Register: a value may disappear only if the store reports that a write replaced it (event `replaced`).
     """
 
+    harm = Harm("write lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
@@ -89,12 +93,14 @@ class NoLostUpdate:
         further_losses = f" {len(losses) - 1} more updates are missing." if len(losses) > 1 else ""
         evidence = (operation_evidence(loss.call.last, loss.text) for loss in losses[:MAX_EXAMPLES])
         finding = violated(f"{losses[0].text}.{further_losses}", *evidence, lost=len(losses))
+        finding = replace(finding, tells_loss=True)
         return overdue_in_final_read(recording, finals[0], losses[0].since_ns, finding)
 
 
 class NoResurrection:
     """A removed element does not come back."""
 
+    harm = Harm("removed element that came back", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Succeeded("remove"), CompleteRun())

@@ -29,7 +29,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, violated
 
 READS = ("read", "get")
 
@@ -107,6 +107,7 @@ class SessionGuarantee:
 class ReadYourWrites(SessionGuarantee):
     """A client reads its own acknowledged writes, or newer values."""
 
+    harm = Harm("client that missed its own write", is_main=False)
     guarantee_text = "every process read its own writes"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
@@ -125,6 +126,7 @@ class MonotonicReads(SessionGuarantee):
     If 2 has replaced 1, a client that has read 2 must not read 1 afterwards. Another client still may.
     """
 
+    harm = Harm("read that went back in time", is_main=False)
     guarantee_text = "no process read anything older than before"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:

@@ -25,7 +25,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
-from chaosctl.analysis.verdict.result import CheckResult, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, untested, violated
 
 MAX_SUMS = 100_000
 """Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
@@ -38,6 +38,7 @@ class CounterSums:
     at the same time as the read.
     """
 
+    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
@@ -57,6 +58,7 @@ class CounterSums:
 class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
 
+    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Succeeded("read"))

@@ -23,7 +23,7 @@ from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
@@ -37,6 +37,7 @@ class MutualExclusion:
     An owner holds it from the answer to `acquire` until it sends `release`, or until the `lease` of the workload ends.
     """
 
+    harm = Harm("lock held twice")
     rank = Rank.DATA
     timing = Timing.TRUE_TIMES  # A lease ends after a duration.
     needs = (Succeeded("acquire"),)

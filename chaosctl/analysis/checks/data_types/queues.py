@@ -30,7 +30,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, untested, violated
 
 EMPTY_QUEUE_ERROR = re.compile(r"empty|exhausted|no.?messages?|nothing", re.IGNORECASE)
 """Errors with which a failed dequeue reports an empty queue."""
@@ -43,6 +43,7 @@ class TotalQueue:
     more. A message is lost if a later dequeue found the queue empty.
     """
 
+    harm = Harm("message lost or invented", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN  # A message may still come out after a dequeue has found the queue empty.
     needs = (Sent("enqueue"), CompleteRun())
@@ -54,7 +55,7 @@ class TotalQueue:
         queues = _queue_histories(recording, self._model)
         tally = Tally.of(recording, queues)
         result = self.find_violation(tally) or _judge_completeness(recording, queues, tally)
-        return replace(result, counts=tally.counts())
+        return replace(result, counts=tally.counts(), tells_loss=tally.lost_count > 0)
 
     def find_violation(self, tally: "Tally") -> CheckResult | None:
         """Report the worst anomaly that this check forbids."""
@@ -70,6 +71,8 @@ class TotalQueue:
 class FifoQueue(TotalQueue):
     """Every acknowledged message leaves the queue once, and in order."""
 
+    harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes", "doubled-writes"), is_main=False)
+
     def find_violation(self, tally: "Tally") -> CheckResult | None:
         if violation := super().find_violation(tally):
             return violation
@@ -81,6 +84,7 @@ class FifoQueue(TotalQueue):
 class SingleDelivery:
     """No message leaves the queue twice."""
 
+    harm = Harm("message delivered twice", counted_as=("doubled-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("enqueue"), Succeeded("dequeue"))
@@ -363,7 +367,8 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
     why = f"{value_text(message)} came out of the queue {len(calls)} times."
     cited = calls[: allowed + 1][-MAX_EXAMPLES:]
     evidence = (operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited)
-    return violated(why, *evidence, duplicated=len(duplicates))
+    finding = violated(why, *evidence, duplicated=len(duplicates))
+    return replace(finding, doubled_count=len(duplicates))
 
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:

@@ -12,6 +12,8 @@ unknown elements. It also measures for how long reads were stale.
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.final_reads import (
@@ -27,7 +29,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
 from chaosctl.support.units import NS_PER_MS
 
 ADD_OPERATIONS = ("add", "broadcast")
@@ -52,6 +54,7 @@ class SetFull:
     the last such read. To forbid stale reads, use `linearizable`.
     """
 
+    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
@@ -185,6 +188,7 @@ def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], f
         story, evidence = _explain_loss(recording, example, reads, finals_without_it)
         losses = _losses_text(example.noun, known=len(known), lost=len(lost), acknowledged=len(acknowledged))
         finding = violated(f"{losses} {story}", *evidence, **counts)
+        finding = replace(finding, tells_loss=bool(acknowledged))
         return overdue_in_final_read(recording, finals_without_it[-1], example.since_ns, finding)
     if unread := unread_nodes(recording, finals):
         return too_few_final_reads(recording, why_unread(unread), **counts)
@@ -192,7 +196,8 @@ def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], f
         key, read = maybe_late[0]
         why = f"The final read of {responder_name(read)} lacks {_element_text(key)}, whose add was not acknowledged."
         return still_settling(recording, f"{why} It may have been added after this read.", **counts)
-    return passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
+    result = passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
+    return replace(result, stable_latency_ms=(counts["stable_ms_p50"], counts["stable_ms_max"])) if known else result
 
 
 def _staleness_counts(known: _Known, reads: list[Call]) -> dict[str, int]:

@@ -24,7 +24,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.files.findings import Cycle, CycleStep
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Verdict, passed, untested
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Verdict, passed, untested
 
 MAX_EXPLAINED_ANOMALIES = 5
 """A report gives an example of this many anomalies, and only names the others."""
@@ -53,6 +53,7 @@ class Isolation:
     transactions that miss their own writes (internal).
     """
 
+    harm = Harm("forbidden anomaly of isolation", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("txn"), CompleteRun())
 

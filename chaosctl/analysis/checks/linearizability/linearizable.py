@@ -32,7 +32,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, passed, untested
+from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested
 from chaosctl.support.units import END_OF_TIME
 
 BUDGETS = (1_000, 30_000, 500_000)
@@ -66,6 +66,7 @@ class Linearizable:
     - log: `append`, `read`
     """
 
+    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
 

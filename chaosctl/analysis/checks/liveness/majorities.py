@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.needs import CompleteRun
@@ -27,7 +29,7 @@ from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE, as_suspected, 
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
 from chaosctl.faults.wording import name_nodes
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 MIN_ATTEMPTS = 5
 """Fewer operations without an answer do not show that a store serves nothing."""
@@ -116,8 +118,8 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
             finding = violated(
                 f"{why} {longer_recovery_advice(timeout_ns)}",
                 each.evidence(f"{names} had no leader"),
-                leaderless_ms=each.length_ns // NS_PER_MS,
             )
+            finding = replace(finding, leaderless_ns=each.length_ns)
             if not with_starting:
                 yield finding if each.is_proven(recording) else suspected_on_busy_machine(finding, recording)
             elif each.nodes & nodes_down_at(recording, each.end_ns - 1) and not is_ended_by_leader:

@@ -12,6 +12,8 @@ Other checks look for wrong answers, which a dead system never gives. This one f
 `no-exceptions` looks only for the first of these, which is certain in any prefix of a run.
 """
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
@@ -130,7 +132,8 @@ def _find_failed_exit(recording: Recording) -> CheckResult | None:
     restart_may_help = not first.was_starting and not first.error.startswith(USER_ERROR_PREFIX)
     if restart_may_help:
         why += ' If nodes may exit, set system.on_exit = "restart".'
-    return violated(why, *map(_exit_evidence, others), exits=len(exits))
+    finding = violated(why, *map(_exit_evidence, others), exits=len(exits))
+    return replace(finding, has_exits=True)
 
 
 def _find_hung_restart(recording: Recording) -> CheckResult | None:

@@ -41,7 +41,7 @@ from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import Transaction, settled_by_ns, transactions_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, most_severe, overdue, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, most_severe, overdue, passed, violated
 
 
 class AckTruth:
@@ -51,6 +51,7 @@ class AckTruth:
     not report their transactions, chaosctl compares the final balances with the answers that clients received.
     """
 
+    harm = Harm("wrong answer", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Sent(), CompleteRun())
 

@@ -47,7 +47,7 @@ from chaosctl.analysis.history.transactions import (
     transfer_id_of,
 )
 from chaosctl.analysis.verdict.advice import still_settling, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, overdue, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -57,6 +57,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
+    harm = Harm("transaction half done")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())
@@ -82,6 +83,7 @@ class AtomicCommit:
 class SingleEffect:
     """Each participant commits a transaction at most once, also if it receives the request again."""
 
+    harm = Harm("effect applied twice")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("committed"),)

@@ -17,6 +17,8 @@ Nothing needs subtracting if one answer has all accounts: the audit of a full re
 from collections import Counter
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
@@ -46,6 +48,7 @@ from chaosctl.analysis.verdict.advice import not_applicable, still_settling, too
 from chaosctl.analysis.verdict.result import (
     CheckResult,
     Evidence,
+    Harm,
     Rank,
     most_severe,
     overdue,
@@ -61,11 +64,17 @@ class Conservation:
     In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
     """
 
+    harm = Harm("money or goods lost or created")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Succeeded("audit", "read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
+        result = self._compare_totals(recording)
+        has_only_money = recording.info.workload == "bank"
+        return replace(result, harm=Harm("money lost or created")) if has_only_money else result
+
+    def _compare_totals(self, recording: Recording) -> CheckResult:
         if not calls_of(recording, "audit"):
             return _judge_reads(recording)
         opening = opening_balances(recording)

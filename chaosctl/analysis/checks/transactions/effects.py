@@ -19,6 +19,8 @@ A missing effect counts as lost if no work was pending, or if the experiment's d
 from collections import Counter
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import at_time, count_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
@@ -35,7 +37,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, overdue, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
 
 MAX_SHOWN_OPERATIONS = 4
@@ -51,6 +53,7 @@ class Effects:
     or after the `deadline`.
     """
 
+    harm = Harm("work lost or doubled", counted_as=("lost-writes", "doubled-writes"), is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent(), CompleteRun())
 
@@ -90,7 +93,10 @@ def _find_duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[Check
         for effect in contract.exactly_once:
             if repeated := [trace for trace in operation_traces if effect in contract.repeated_effects(trace.counts)]:
                 why = f'The effect "{effect}" happened more than once for {count_text(len(repeated), "operation")}.'
-                yield violated(why, *map(_trace_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
+                finding = violated(
+                    why, *map(_trace_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated)
+                )
+                yield replace(finding, doubled_count=len(repeated))
 
 
 def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
@@ -122,9 +128,10 @@ def _find_surplus_ids(
             if effect_count > sent_count:
                 operations = count_text(sent_count, "operation")
                 why = f'The effect "{effect}" happened {effect_count} times for only {operations}.'
-                yield violated(
+                finding = violated(
                     why, Evidence(f"{operation} was repeated under a new ID"), duplicated=effect_count - sent_count
                 )
+                yield replace(finding, doubled_count=effect_count - sent_count)
 
 
 # Effects that are missing.

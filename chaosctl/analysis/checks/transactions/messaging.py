@@ -12,6 +12,8 @@ A message that has not arrived by the end of the grace period is overdue.
 
 from operator import attrgetter
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
@@ -33,7 +35,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, overdue, passed, untested, violated
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.pattern import MESSAGE_BROKER
 from chaosctl.support.units import NS_PER_S
@@ -83,6 +85,7 @@ class NothingLeft:
 class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
+    harm = Harm("message lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("message_acknowledged"), CompleteRun())
@@ -102,13 +105,14 @@ class AcknowledgedMessages:
             rest = " The rest were withdrawn, or came too late to judge." if received < len(messages) else ""
             return passed(f"The consumers received {received} of the {all_messages_text}.{rest}", **counts)
         if lost:
-            return overdue(
+            finding = overdue(
                 f"{len(lost)} of {all_messages_text} were lost.",
                 *map(_loss_evidence, lost[:MAX_EXAMPLES]),
                 since_ns=lost[0].acknowledgement.time,
                 waits_for={message.consumer for message in lost},
                 **counts,
             )
+            return replace(finding, tells_loss=True)
 
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
         if any(message.is_held_by_broker for message in waiting):

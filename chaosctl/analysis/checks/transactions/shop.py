@@ -28,6 +28,8 @@ from collections.abc import Iterator
 from itertools import product
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
@@ -41,7 +43,7 @@ from chaosctl.analysis.history.stock_levels import StockLevel, had_level, stock_
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, most_severe, passed, violated
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 FINAL_READS = ("books", "sales", "charges")
@@ -53,6 +55,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
+    harm = Harm("order lost", counted_as=("lost-writes",))
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("books"), Succeeded("order"), CompleteRun())
@@ -97,6 +100,7 @@ class OrdersSettled:
 class SoldOnce:
     """No order is sold or charged twice."""
 
+    harm = Harm("effect applied twice")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
@@ -114,6 +118,7 @@ class SoldOnce:
 class NeverOversold:
     """No item is sold more often than it was in stock."""
 
+    harm = Harm("item oversold")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
@@ -210,12 +215,13 @@ def _unlisted_orders(orders: list[Call], books: list[Call]) -> list[Call]:
 def _report_lost_orders(lost: list[Call], acknowledged_count: int, book: Call) -> CheckResult:
     answer = lost[0].last
     number = lost[0].result["number"]
-    return violated(
+    finding = violated(
         f"{len(lost)} of {acknowledged_count} acknowledged orders are lost, first order {number}.",
         operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
         operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
         lost=len(lost),
     )
+    return replace(finding, tells_loss=True)
 
 
 def _failed_final_reads(recording: Recording) -> list[Call]:

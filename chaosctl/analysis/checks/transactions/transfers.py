@@ -27,12 +27,13 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import branches_of, last_activity_ns, settled_by_ns, transfer_id_of
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, overdue, passed, violated
 
 
 class EventualAtomicity:
     """At the end, each transfer from before the grace period is complete, or its money is back."""
 
+    harm = Harm("transaction half done")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())

@@ -11,6 +11,7 @@ Operations are identified by the `index` of their rows in history.jsonl.
 
 from collections.abc import Sequence
 from enum import IntEnum, StrEnum
+from typing import Literal
 
 import msgspec
 
@@ -113,6 +114,23 @@ class Rank(IntEnum):
     PROGRESS = 2
 
 
+CountedHarm = Literal["lost-writes", "doubled-writes", "stale-reads", "damaging-writes"]
+"""The kinds of harm that a run counts. They are metrics, except for `CheckResult.doubled_count`."""
+
+
+class Harm(msgspec.Struct, frozen=True):
+    """What a failure of a check means to clients. A check declares it as `harm = Harm("lock held twice")`."""
+
+    text: str
+    """A few words for the row "consistency". They must also read well after "no", as in "no lock held twice"."""
+    counted_as: tuple[CountedHarm, ...] = ()
+    """The counted harm that the check forbids. If a run has some, reports give that number in place of `text`."""
+    is_main: bool = True
+    """Whether it is what the workload is about. After a pass, reports name such harm before "no write lost"."""
+    is_outage: bool = False
+    """Whether clients only go unserved, so that the check says nothing about consistency."""
+
+
 class Overdue(msgspec.Struct, frozen=True):
     """Something that should have happened and has not yet. `verdict/liveness.py` decides whether it is too late."""
 
@@ -133,7 +151,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     why: str = ""
     evidence: list[Evidence] = []
     counts: dict[str, int] = {}
-    """How much the check compared, such as the number of reads."""
+    """How much the check compared, such as the number of reads. Their names mean nothing to chaosctl."""
     contradiction: Counterexample | None = None
     """Why no order of effects exists, for the drawing."""
     cycle: Cycle | None = None
@@ -147,6 +165,20 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The longer times with which a new run would clear or confirm the suspicion, such as {"grace": 4.0}."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
+
+    # What reports need to know about the harm.
+    harm: Harm | None = None
+    """As the check declares it."""
+    tells_loss: bool = False
+    """Whether `why` and the evidence are about lost writes, so that reports need not add those."""
+    doubled_count: int = 0
+    """How many messages or effects the check has found more than once."""
+    has_exits: bool = False
+    """Whether the finding is that a node has exited on its own."""
+    leaderless_ns: int = 0
+    """For how long a healthy majority had no leader, if that is the finding."""
+    stable_latency_ms: tuple[int, int] | None = None
+    """The median and the longest time until all reads of a set had an element."""
 
 
 # The result of the whole run.

@@ -296,6 +296,8 @@ class ComparedMetric(TypedDict):
     phase: str
     slice: list[str]
     """The parts of the metric's name after its phase, such as a side or an operation."""
+    has_quorum: NotRequired[bool]
+    """False if no variant has a quorum, so that no side is called a majority."""
     unit: str
     better: str
     values: list[ColumnValue | None]
@@ -431,6 +433,8 @@ class BaselineChange(msgspec.Struct, kw_only=True):
     what: str
     """The name of a metric, or "verdict"."""
     side: str = ""
+    has_quorum: bool = True
+    """Whether a side may be called a majority."""
     phase: str
     is_worse: bool
     seed: int

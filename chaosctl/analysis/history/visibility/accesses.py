@@ -88,7 +88,7 @@ class Visibility:
     writes: list[Write]
     reads: list[Read]
     lost: set[Write]
-    """The writes that the system took on and no longer has at the end of the run."""
+    """The writes that the system acknowledged and no longer has at the end of the run."""
     is_exact: bool = True
     """False if more writes may be lost than `lost` has."""
     is_guess: bool = False
@@ -213,24 +213,6 @@ def kept_somewhere(writes: set[Write], reads: list[Read]) -> set[Write]:
     missed = {read: set(read.missed) for of_key in finals.values() for read in of_key}
     missed_at_end = set().union(*missed.values())
     return {write for write in writes & missed_at_end if any(write not in missed[read] for read in finals[write.key])}
-
-
-def first_seen_lost(visibility: Visibility) -> dict[Write, Read]:
-    """Return for each lost write the read that first showed the loss, if the run shows when that happened.
-
-    A node that misses a write may only be behind. So it is the first read that missed the write after the last one that
-    returned it. If some nodes keep the write, only the reads of the others count.
-    """
-    if visibility.is_guess or not visibility.lost:
-        return {}
-    kept = kept_somewhere(visibility.lost, visibility.reads)
-    first_misses = {write: reads[0] for write, reads in vanished_writes(visibility.reads).items() if write not in kept}
-    for node in {read.call.node for read in visibility.reads} if kept else ():
-        for write, reads in vanished_writes([read for read in visibility.reads if read.call.node == node]).items():
-            if write in kept and reads[-1].call.invoked.final:
-                first_miss = first_misses.get(write, reads[0])
-                first_misses[write] = min(first_miss, reads[0], key=lambda read: read.invocation_index)
-    return {write: read for write, read in first_misses.items() if write in visibility.lost}
 
 
 def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], reads: list[Read]) -> set[Write]:

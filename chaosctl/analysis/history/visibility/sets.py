@@ -13,8 +13,6 @@ from bisect import bisect_right
 from itertools import accumulate
 
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.consensus import TaskAccepted
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.visibility.accesses import (
@@ -130,19 +128,12 @@ def compare_shop(recording: Recording) -> Visibility:
 def compare_tasks(recording: Recording) -> Visibility:
     """Compare the finished tasks that audits list with the submitted ones.
 
-    An `audit` is the read of this workload. A client may time out although the leader has accepted its task, which the
-    leader reports in an event. Such a task must be finished too, so it is lost if a final audit lacks it.
+    An `audit` is the read of this workload. A task that no client got an answer for is no lost write, because it may
+    only be waiting in a queue. The check `no-task-lost` judges those.
     """
     writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
     audits = [Read(call, ONLY_KEY, list(call.result)) for call in successful_calls(recording, "audit")]
-    visibility = _compare_elements(writes, audits)
-
-    accepted_tasks = {str(event.task) for event in events_of(recording, TaskAccepted)}
-    for audit in successful_calls(recording, "audit", final=True):
-        visibility.lost.update(
-            write for write in writes if write.value in accepted_tasks and write.value not in audit.result
-        )
-    return visibility
+    return _compare_elements(writes, audits)
 
 
 def _never_added_again(removals: list[Write], adds: list[Write]) -> list[Write]:

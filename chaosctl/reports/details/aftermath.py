@@ -1,4 +1,4 @@
-"""The harm that outlasts a run's faults: lost or doubled writes, and answers that stay slow.
+"""Sentences about what outlasts a run's faults: lost writes, and answers that stay slow.
 
 A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst harm:
 
@@ -24,21 +24,15 @@ from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.blame import (
-    Loss,
-    blamed_fault,
-    damage_seen_ns,
     describe_blamed,
-    earliest_loss,
-    first_exit_ns,
-    last_fault_before,
 )
-from chaosctl.analysis.verdict.result import in_report_order
+from chaosctl.analysis.verdict.losses import are_one_cause, main_losses, step_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES, name_nodes
 from chaosctl.node.file_points import RECOVERY
+from chaosctl.reports.details.harms import distinct_causes
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.scene import scene_of_failure
 from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.reports.wording.formatting import format_rounded, join_nonempty
 from chaosctl.support.text import plural
@@ -66,61 +60,19 @@ LAST_SHARE = 0.2
 """The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
 
 
-def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
-    """Return the checks that failed by name, the most important first."""
-    checks = run.verdict.checks if run.verdict is not None else {}
-    failed = {name: check for name, check in checks.items() if check.result == "fail"}
-    return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
-
-
-def blamed_faults(run: StoredRun) -> Sequence[FaultPeriod]:
-    """Return the faults behind a failed check, or none if the run does not show which ones they are."""
-    recording, faults = run.recording, Phases.of(run.recording).faults
-    check = next(iter(failed_checks(run).values()), None)
-    if check is None:
-        return ()
-    if last := fault_to_blame(run, check):
-        if step := next((step for step in recorded_steps(recording) if last in step.faults), None):
-            return step.faults
-        # Nobody reads the data back between timed faults, so any of them since the lost write may have done it.
-        loss = first_loss(run)
-        since_ns = min(last.start_ns, loss.write.invoked.time) if loss else last.start_ns
-        return [each for each in faults if each.start_ns <= last.start_ns and each.end_ns >= since_ns]
-    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
-    if stuck := [step for step in recorded_steps(recording) if check.overdue and not step.end.has_recovered]:
-        return stuck[0].faults
-    seen_ns = damage_seen_ns(check, recording)
-    if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
-        return ()
-    return () if recording.info.has_real_programs and len(faults) > 1 else scene_of_failure(recording, check).faults
-
-
-def first_loss(run: StoredRun) -> Loss | None:
-    """Return the loss that the report of a failed run is about, unless only the final reads show its losses."""
-    checks = run.verdict.checks.values() if run.verdict else ()
-    return earliest_loss(run.recording) if any(check.result == "fail" for check in checks) else None
-
-
-def fault_to_blame(run: StoredRun, check: CheckResult) -> FaultPeriod | None:
-    """Return the fault behind the worst harm: the first lost write, or else what this check has found."""
-    recording = run.recording
-    if loss := first_loss(run):
-        return loss.fault
-    if check.counts.get("exits"):
-        return last_fault_before(first_exit_ns(recording) or 0, recording)
-    return blamed_fault(check, recording)
-
-
-def doubled_count(run: StoredRun) -> int:
-    """Return how many messages or effects a failed check has found more than once."""
-    checks = run.verdict.checks.values() if run.verdict and "at-least-once" not in run.recording.info.promises else ()
-    return max((check.counts.get("duplicated", 0) for check in checks if check.result == "fail"), default=0)
+def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
+    """Return the faults behind the failed checks, without those that are only candidates."""
+    faults: list[FaultPeriod] = []
+    for _harm, cause in distinct_causes(run):
+        if are_one_cause(run.recording, cause.faults):
+            faults += cause.faults
+    return faults
 
 
 def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
     """Return how many writes are lost, unless none is, or the check that the report explains counts them itself."""
     lost = overall_value(run, "lost-writes")
-    if lost is None or not lost.value or explained.counts.get("lost"):
+    if lost is None or not lost.value or explained.tells_loss:
         return ""
     count = int(lost.value)
     at_least = "At least " if lost.is_lower_bound else ""
@@ -143,16 +95,19 @@ def _where_lost(recording: Recording) -> str:
 
 
 def _when_lost(run: StoredRun) -> str:
-    loss = first_loss(run)
-    is_ambiguous = len(blamed_faults(run)) > 1 and not recorded_steps(run.recording)
-    if loss is None or is_ambiguous or not Phases.of(run.recording).faults:
+    recording = run.recording
+    losses = main_losses(recording)
+    if not losses or not Phases.of(recording).faults:
         return ""
-    one = "it" if len(visibility_of(run.recording).lost) == 1 else "the first of them"
-    if loss.fault is None:
+    write, _read, faults = losses[0]
+    one = "it" if len(visibility_of(recording).lost) == 1 else "the first of them"
+    if not faults:
         return f"Reads missed {one} before any fault."
-    if loss.write.outcome == "ok" and loss.fault.start_ns <= loss.write.ended_ns < loss.fault.end_ns:
-        return f"{loss.write.node} acknowledged {one} during {loss.fault.row.name}."
-    return f"Reads missed {one} after {describe_blamed(loss.fault, run.recording)}."
+    if not are_one_cause(recording, faults):
+        return ""
+    if faults[-1].start_ns <= write.ended_ns < faults[-1].end_ns:
+        return f"{write.node} acknowledged {one} during {faults[-1].row.name}."
+    return f"Reads missed {one} after {describe_blamed(faults[-1], recording)}."
 
 
 def file_call_sentences(run: StoredRun) -> Iterator[str]:
@@ -161,7 +116,10 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
     If only the final reads show the damage, they are those of the first such step, provided that all are alike.
     """
     recording = run.recording
-    faults = blamed_faults(run)
+    blamed = blamed_faults(run)
+    faults = tuple(blamed[:1])
+    if blamed and recording.info.is_stepwise:
+        faults = step_of(recording, blamed[0])
     at_points = [step.faults for step in recorded_steps(recording) if any(each.row.point for each in step.faults)]
     if not faults and len({tuple(each.row.fault.file_point for each in step) for step in at_points}) == 1:
         faults = at_points[0]

@@ -1,0 +1,80 @@
+"""The one rule for a majority. Sides of partitions, outages, checks and the default plan all ask it.
+
+A majority is a group with enough of the nodes that vote at that time. Learners and other nodes without a vote do not
+count. Enough is the design's own quorum, which is usually more than half:
+
+    voters n1 n2 n3, learners n4 n5     n1 n2 | n3 n4 n5     n1 and n2 are the majority
+    voters n1 n2 n3 n4                  n1 n2 | n3 n4        neither side is, unless it has the tie-breaker
+"""
+
+from bisect import bisect_right
+from collections.abc import Collection
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.history.event_types.consensus import MembersChanged
+from chaosctl.analysis.history.events import events_of, node_events
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.node.pattern import majority
+
+
+class Quorum(NamedTuple):
+    """The nodes that vote, and how many of them a group needs to go on."""
+
+    voters: frozenset[str]
+    to_decide: int
+    to_elect: int
+    """It differs from `to_decide` only with flexible quorums."""
+    tie_breaker: str = ""
+    leader: str = ""
+    """The node that has won the last election. A group that has it needs no new one."""
+
+    @classmethod
+    def more_than_half_of(cls, voters: Collection[str]) -> "Quorum":
+        size = majority(len(voters))
+        return cls(frozenset(voters), to_decide=size, to_elect=size)
+
+    def is_met_by(self, group: Collection[str]) -> bool:
+        """Return whether these nodes are a majority."""
+        votes = len(self.voters.intersection(group))
+        if 2 * votes == len(self.voters) and self.tie_breaker in group:
+            return True
+        can_have_leader = votes >= self.to_elect or self.leader in group
+        return can_have_leader and votes >= self.to_decide
+
+
+def quorum_at(recording: Recording, time_ns: int) -> Quorum:
+    """Return the quorum at a time of the run.
+
+    For a design without one (see `RunInfo.has_quorum`), it is more than half of all nodes. That tells only which side
+    of a partition is the larger one, so that the design can be compared with others.
+    """
+    info = recording.info
+    changes = _changes_of_members(recording)
+    if change_count := bisect_right(changes, time_ns, key=attrgetter("time")):
+        return Quorum.more_than_half_of(changes[change_count - 1].members)
+
+    voters = info.peers or info.members or info.nodes
+    if info.ignores_quorum:
+        return Quorum.more_than_half_of(voters)
+    to_decide = info.quorum or majority(len(voters))
+    to_elect = info.election_quorum or to_decide
+    leader = _last_leader(recording, time_ns) if to_elect > to_decide else ""
+    return Quorum(frozenset(voters), to_decide, to_elect, str(info.options.get("tie_breaker", "")), leader)
+
+
+@cached_per_recording
+def _changes_of_members(recording: Recording) -> list[MembersChanged]:
+    return events_of(recording, MembersChanged)
+
+
+def _last_leader(recording: Recording, time_ns: int) -> str:
+    victories = _victories(recording)
+    count = bisect_right(victories, time_ns, key=attrgetter("time"))
+    return victories[count - 1].node if count else ""
+
+
+@cached_per_recording
+def _victories(recording: Recording) -> list[EventRow]:
+    return list(node_events(recording, recording.info.leader_event or ""))

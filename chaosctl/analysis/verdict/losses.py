@@ -1,0 +1,184 @@
+"""Dates the lost writes and the stale reads of a run, and ties each of the two to its faults.
+
+A write was lost between the last moment at which it was there and the read that shows that it is gone. A stale read
+does not show that, because another node still has the write:
+
+    write 7    partition: n2 reads 6    n1 reads 7    power cut    n1 reads nothing
+                          stale                 |----- lost in here ------|
+
+The faults of that time are the *candidates*. If there is only one, it is to blame.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import Read, Write, hashable_set, kept_somewhere
+from chaosctl.support.units import END_OF_TIME
+
+
+class Miss(NamedTuple):
+    """An acknowledged write, a later read that lacks it, and the faults that may have caused that."""
+
+    write: Call
+    read: Call
+    candidates: tuple[FaultPeriod, ...]
+
+
+@cached_per_recording
+def losses_of(recording: Recording) -> list[Miss]:
+    """Return each lost write with the read that shows the loss, in the order of those reads."""
+    visibility = visibility_of(recording)
+    if visibility.is_guess or not visibility.lost:
+        return []
+    kept = kept_somewhere(visibility.lost, visibility.reads)
+    answers_by_key: defaultdict[str, list[_Answer]] = defaultdict(list)
+    phases = Phases.of(recording)
+    for read in visibility.reads:
+        is_in_partition = phases.side_of(read.call.node, read.call.invoked.time) is not None
+        answers_by_key[read.key].append(
+            _Answer(read.call, hashable_set(read.values), set(read.missed), is_in_partition)
+        )
+
+    losses = []
+    for write in visibility.lost:
+        answers = answers_by_key[write.key]
+        answers = answers[bisect_right(answers, write.ack_index, key=attrgetter("call.invoked.index")) :]
+        if write in kept:  # The replicas have diverged, so only those without the write can tell when.
+            nodes = {each.call.node for each in answers if each.call.invoked.final and write in each.missed}
+            answers = [each for each in answers if each.call.node in nodes]
+        if dated := _date_loss(write, answers):
+            since_ns, proof = dated
+            losses.append(Miss(write.call, proof, _candidates(recording, since_ns, proof)))
+    return sorted(losses, key=lambda loss: (loss.read.ended_ns, loss.write.last.index))
+
+
+def main_losses(recording: Recording) -> list[Miss]:
+    """Return the first loss of each fault that has certainly caused one, or else the loss with the fewest candidates.
+
+    A loss with several candidates needs no explanation of its own if one of those has lost other writes.
+    """
+    losses = losses_of(recording)
+    certain: dict[int | None, Miss] = {}
+    for loss in losses:
+        if not loss.candidates:
+            certain.setdefault(None, loss)
+        elif are_one_cause(recording, loss.candidates):
+            certain.setdefault(loss.candidates[0].row.occurrence, loss)
+    if certain or not losses:
+        return list(certain.values())
+    return [min(losses, key=lambda loss: len(loss.candidates))]
+
+
+def first_stale_read(recording: Recording) -> Miss | None:
+    """Return the first stale read that no loss explains. After a loss, reads miss the lost writes too."""
+    if visibility_of(recording).is_guess:
+        return None
+    lost_since_ns = {loss.write.invoked.index: loss.read.ended_ns for loss in losses_of(recording)}
+    losing_faults = [fault for loss in main_losses(recording) for fault in loss.candidates]
+    missed_before: set[Write] = set()
+    for read in visibility_of(recording).reads:
+        # Only the first miss of a write counts. Later ones may meet other faults, which have not caused them.
+        new_misses = [write for write in read.missed if write not in missed_before]
+        missed_before.update(new_misses)
+        if write := _newest_not_yet_lost(new_misses, read, lost_since_ns):
+            candidates = _candidates(recording, write.ended_ns, read.call)
+            if not any(fault in losing_faults for fault in candidates):
+                return Miss(write, read.call, candidates)
+    return None
+
+
+def are_one_cause(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
+    """Return whether these are a single fault, or the faults of one step, which act together."""
+    return len(faults) == 1 or any(step.faults == tuple(faults) for step in recorded_steps(recording))
+
+
+def faults_between(recording: Recording, since_ns: int, until_ns: int) -> tuple[FaultPeriod, ...]:
+    """Return the faults that had an effect in this time. If there is none, the last one before it may act late."""
+    begun = [fault for fault in _effective_faults(recording) if fault.start_ns <= until_ns]
+    active = [fault for fault in begun if fault.end_ns >= since_ns]
+    return tuple(active or begun[-1:])
+
+
+def step_of(recording: Recording, fault: FaultPeriod) -> tuple[FaultPeriod, ...]:
+    """Return the faults of the step that has this fault, or none if it belongs to no step."""
+    return next((step.faults for step in recorded_steps(recording) if fault in step.faults), ())
+
+
+class _Answer(NamedTuple):
+    """A `Read` with sets, because each lost write is looked up in each read."""
+
+    call: Call
+    values: set[Hashable]
+    missed: set[Write]
+    is_in_partition: bool
+
+
+def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
+    """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
+
+    A row of reads that miss the write shows a loss if it includes every node, or if it is the last such row.
+    """
+    readers = {answer.call.node for answer in answers}
+    holders = {write.call.node}
+    there_ns = write.call.ended_ns
+    misses_by_start: dict[int, list[_Answer]] = {}  # Each row, by the time before it at which the write was there.
+    for answer in answers:
+        if write in answer.missed:
+            misses_by_start.setdefault(there_ns, []).append(answer)
+            continue
+        there_ns = answer.call.invoked.time  # It has returned the write, or a newer one.
+        if write.value in answer.values:
+            holders.add(answer.call.node)
+            misses_by_start.clear()  # Those reads were only stale.
+    if not misses_by_start:
+        return None
+
+    since_ns = max(misses_by_start)
+    for start_ns, misses in misses_by_start.items():
+        if {miss.call.node for miss in misses} == readers:
+            since_ns = start_ns
+            break
+    return since_ns, _first_proof(misses_by_start[since_ns], holders, readers)
+
+
+def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call:
+    """Return the first of these reads that cannot be merely stale.
+
+    Either all nodes have missed the write by then, or a node that once had it. But such a node may only have asked
+    another one, so it proves nothing during a partition.
+    """
+    missing_nodes = set()
+    for miss in misses:
+        missing_nodes.add(miss.call.node)
+        if missing_nodes == readers or (miss.call.node in holders and not miss.is_in_partition):
+            return miss.call
+    return misses[-1].call
+
+
+def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[int, int]) -> Call | None:
+    for write in sorted(writes, key=attrgetter("ack_index"), reverse=True):
+        if read.call.ended_ns < lost_since_ns.get(write.invocation_index, END_OF_TIME):
+            return write.call
+    return None
+
+
+def _candidates(recording: Recording, since_ns: int, read: Call) -> tuple[FaultPeriod, ...]:
+    faults = faults_between(recording, since_ns, read.ended_ns)
+    if faults and not read.invoked.final:
+        # A stepwise run reads the data back after each step, so the steps before the last one have left it whole.
+        return step_of(recording, faults[-1]) or faults
+    return faults
+
+
+@cached_per_recording
+def _effective_faults(recording: Recording) -> list[FaultPeriod]:
+    ineffective = {row.occurrence for row in recording.faults if row.met_no_traffic}
+    return [fault for fault in Phases.of(recording).faults if fault.row.occurrence not in ineffective]

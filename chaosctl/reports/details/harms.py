@@ -1,0 +1,169 @@
+"""Lists the kinds of harm that a run has found or ruled out, each with the faults behind it.
+
+There are two sources. Each check declares its `Harm`. And some harm is also counted, which says more, and which shows
+harm that the design allows too. So a count takes the place of the words of a check that is `counted_as` it:
+
+    linearizable failed, 12 reads were stale      "12 of 90 reads stale"
+    linearizable failed, none was                 "wrong answer"
+    convergence failed, 12 reads were stale       "replicas that stay different", then the allowed stale reads
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Rank, Verdict
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
+from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
+from chaosctl.analysis.verdict.result import in_report_order
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.sequence.scene import scene_of_failure
+
+
+class Cause(NamedTuple):
+    """The faults that may have done a harm. It has none if the harm came before all faults."""
+
+    faults: tuple[FaultPeriod, ...]
+    miss: Miss | None = None
+    """The operations that show a lost write or a stale read. For other harm, its check has the evidence."""
+
+
+class FoundHarm(NamedTuple):
+    """One kind of harm, such as "36 acknowledged writes lost"."""
+
+    text: str
+    check: str = ""
+    """The failed check that forbids it, if there is one."""
+    causes: Sequence[Cause] = ()
+    """Only forbidden harm has any. Lost writes have several if more than one fault has lost some."""
+    counted_as: CountedHarm | None = None
+
+
+def found_harms(run: StoredRun) -> list[FoundHarm]:
+    """Return the harm of the failed checks in their order, and then the harm that was only counted."""
+    counts = _counted_harms(run)
+    failed = {name: check for name, check in failed_checks(run).items() if is_about_consistency(check)}
+    harms: dict[str, FoundHarm] = {}
+    for name, check in failed.items():
+        if check.harm is None:
+            continue
+        kinds = [kind for kind in check.harm.counted_as if kind in counts]
+        for kind in kinds:
+            if counts[kind] not in harms:
+                harms[counts[kind]] = FoundHarm(counts[kind], name, _causes_of_count(run, kind, check), kind)
+        if not kinds and check.harm.text not in harms:
+            harms[check.harm.text] = FoundHarm(check.harm.text, name, [cause_of_check(run.recording, check)])
+
+    if failed and not harms:  # A rule of a protocol is broken, and no client has suffered from that yet.
+        name, check = next(iter(failed.items()))
+        harms[name] = FoundHarm(f"{name} violated", name, [cause_of_check(run.recording, check)])
+    for kind, text in counts.items():
+        harms.setdefault(text, FoundHarm(text, counted_as=kind))
+    return list(harms.values())
+
+
+def ruled_out_harms(run: StoredRun) -> list[str]:
+    """Return phrases such as "no write lost", those first that the workload is about."""
+    checks = list(run.verdict.checks.values()) if run.verdict else []
+    not_ruled_out = {check.harm.text for check in checks if check.harm and check.result is not Verdict.PASS}
+    main: list[str] = []
+    others: list[str] = []
+    for check in checks:
+        if check.harm and is_about_consistency(check) and check.harm.text not in not_ruled_out:
+            phrases = main if check.harm.is_main else others
+            phrases.append(f"no {check.harm.text}")
+
+    counts, counted = _counted_harms(run), []
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    if lost and lost.samples and "lost-writes" not in counts:
+        counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
+    if stale and stale.samples and "stale-reads" not in counts:
+        counted.append("no stale read")
+    if counts:  # Beside such harm, "no wrong answer" would mislead.
+        others = []
+    return list(dict.fromkeys([*main, *counted, *others]))
+
+
+def is_about_consistency(check: CheckResult) -> bool:
+    """Return False for a check that only asks whether the system goes on."""
+    return check.rank is not Rank.PROGRESS and not (check.harm and check.harm.is_outage)
+
+
+def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
+    """Return the checks that failed by name, the most important first."""
+    checks = run.verdict.checks if run.verdict is not None else {}
+    failed = {name: check for name, check in checks.items() if check.result == "fail"}
+    return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
+
+
+def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, Cause]]:
+    """Return each cause of a run's failed checks once, with the first harm that it has done."""
+    causes: list[tuple[FoundHarm, Cause]] = []
+    for harm in found_harms(run):
+        for cause in harm.causes:
+            if all(cause.faults != known.faults for _, known in causes):
+                causes.append((harm, cause))
+    if not causes and (failed := failed_checks(run)):  # The system has only stopped.
+        name, check = next(iter(failed.items()))
+        causes.append((FoundHarm(name, name), cause_of_check(run.recording, check)))
+    return causes
+
+
+def cause_of_check(recording: Recording, check: CheckResult) -> Cause:
+    """Return the faults behind what a failed check cites, or all that may be behind it."""
+    if check.has_exits:
+        blamed = last_fault_before(first_exit_ns(recording) or 0, recording)
+    else:
+        blamed = blamed_fault(check, recording)
+    if blamed:
+        return Cause(step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns))
+
+    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
+    for step in recorded_steps(recording):
+        if check.overdue and not step.end.has_recovered:
+            return Cause(step.faults)
+
+    seen_ns = damage_seen_ns(check, recording)
+    if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
+        return Cause(())
+    faults = Phases.of(recording).faults
+    if recording.info.has_real_programs and len(faults) > 1:  # We cannot follow the messages that led there.
+        return Cause(faults)
+    return Cause(tuple(scene_of_failure(recording, check).faults))
+
+
+def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
+    """Return a phrase for each count that is not 0."""
+    phrases: dict[CountedHarm, str] = {}
+    noun = _noun(run)
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    stale_count = round(stale.value * stale.samples) if stale and stale.value else 0
+
+    if lost and lost.value:
+        phrase = f"{count_text(int(lost.value), f'acknowledged {noun}')} lost"
+        phrases["lost-writes"] = f"at least {phrase}" if lost.is_lower_bound else phrase
+    if doubled_count := max((check.doubled_count for check in failed_checks(run).values()), default=0):
+        phrases["doubled-writes"] = f"{count_text(doubled_count, noun)} doubled"
+    if stale and stale_count:
+        phrases["stale-reads"] = f"{stale_count} of {stale.samples} reads stale"
+    damaging = overall_value(run, "damaging-writes")
+    if damaging and damaging.value:
+        phrases["damaging-writes"] = f"{count_text(int(damaging.value), 'write')} of an old leader accepted"
+    return phrases
+
+
+def _causes_of_count(run: StoredRun, kind: CountedHarm, check: CheckResult) -> list[Cause]:
+    misses = []
+    if kind == "stale-reads" and (stale_read := first_stale_read(run.recording)):
+        misses = [stale_read]
+    elif kind in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
+        misses = main_losses(run.recording)
+    return [Cause(miss.candidates, miss) for miss in misses] or [cause_of_check(run.recording, check)]
+
+
+def _noun(run: StoredRun) -> str:
+    return "message" if run.recording.info.workload in ("queue", "bank", "order") else "write"

@@ -1,0 +1,83 @@
+"""The harm and the downtime on the first screen of a user's short file follow from the design, and not from names."""
+
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+
+pytestmark = pytest.mark.thorough
+
+OWN_CHECK = """
+from chaosctl import Harm, violated
+
+class Seats:
+    needs = ()
+    {harm}
+
+    def judge(self, recording):
+        return violated("Seat 7 has two tickets.", duplicated=88, lost=3, exits=1)
+"""
+
+
+def screen(text, exit_code=0):
+    Path("case.toml").write_text(f'duration = "1500ms"\nseed = 1\n{text}')
+    result = CliRunner().invoke(app, ["run", "--simulate", "case.toml"], env={"COLUMNS": "200"})
+    assert result.exit_code == exit_code, result.output
+    return result.stdout
+
+
+@pytest.mark.parametrize(
+    ("system", "group", "who_goes_on"),
+    [
+        ('"raft", nodes = 5, roles.voter = ["n1", "n2", "n3"]', '"n1", "n2"', "the majority"),
+        ('"raft", nodes = 4', '"n1", "n2"', None),
+        ('"split-brain", nodes = 4, options.tie_breaker = "n1"', '"n1", "n2"', "the majority"),
+        ('"multi-paxos", nodes = 4, options = { phase_1 = 3, phase_2 = 2 }', '"leader", "follower"', "the majority"),
+        ('"quorum-register", nodes = 3, options = { r = 1, w = 3 }', '"n1"', None),
+        ('"primary-backup", nodes = 2, options.mode = "asynchronous"', '"n2"', "the side that went on"),
+        ('"two-phase-commit", nodes = 3', '"n1"', None),
+    ],
+)
+def test_the_system_is_down_for_a_whole_partition_unless_a_side_goes_on(system, group, who_goes_on):
+    text = screen(
+        f"""
+        system = {{ pattern = {system} }}
+        workload.rate = 50
+        faults = [{{ kind = "partition", groups = [[{group}], ["rest"]], at = "400ms", duration = "1s" }}]
+        expect.thresholds = [{{ metric = "downtime", max = "600ms" }}]
+        """,
+        exit_code=0 if who_goes_on else 1,
+    )
+    assert (f" s for {who_goes_on} " in text) == bool(who_goes_on)
+    assert ("majority" in text) == (who_goes_on == "the majority")
+
+
+@pytest.mark.parametrize(
+    ("harm", "answer"), [("", "seats.py violated"), ('harm = Harm("seat sold twice")', "seat sold twice")]
+)
+def test_a_users_check_declares_its_harm_and_its_counts_mean_nothing(harm, answer):
+    Path("seats.py").write_text(OWN_CHECK.format(harm=harm))
+    text = screen('system.pattern = "single"\nexpect.checks = ["seats.py"]', exit_code=1)
+    assert f"consistency   {answer} (1 of " in text
+    assert "doubled" not in text
+
+
+@pytest.mark.parametrize(
+    "system",
+    [
+        'system = { pattern = "leader-workers", options.work = "100ms" }\nworkload.rate = 60',
+        'system.pattern = "outbox"\ndisk.sync = "60ms"\nworkload.rate = 100',
+    ],
+    ids=["tasks", "messages"],
+)
+def test_a_backlog_that_still_drains_is_an_overload_and_no_loss(system):
+    text = " ".join(screen(system, exit_code=4).split())
+    assert "backlog was still draining" in text
+    assert " lost " not in text
+
+
+def test_the_final_restart_does_not_prolong_an_outage_that_had_ended():
+    text = screen('system.pattern = "split-brain"\nfaults = [{ kind = "crash", target = "leader", at = "500ms" }]')
+    assert ">=" not in text
