@@ -19,6 +19,8 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, leader_at, leader_failures, polling_precision_ns
 from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.quorums import quorum_at
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
@@ -157,16 +159,15 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
 
 def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[FaultPeriod]]]:
     """Yield each term whose leader was hit by faults, with these faults in order."""
-    nodes = observed.recording.info.nodes
     faults_with_terms = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.faults]
     for term in observed.terms:
         during_term = [fault for fault, current_term in faults_with_terms if current_term is term]
-        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term.node, nodes)]
+        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term.node, observed.recording)]
         if hitting_faults:
             yield term, hitting_faults
 
 
-def _hits_leader(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
+def _hits_leader(row: FaultRow, leader: str, recording: Recording) -> bool:
     """Return whether a fault targets the leader, or leaves it without a majority."""
     if row.cuts:  # A partition, given as its blocked links. A link that is blocked in either direction is useless.
         leader_links = [link for link in row.cuts if leader in link]
@@ -176,8 +177,7 @@ def _hits_leader(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
         unreachable = set().union(*other_groups)
     else:
         return leader in row.targets
-    reachable_count = len(nodes) - len(unreachable.intersection(nodes))
-    return 2 * reachable_count <= len(nodes)
+    return not quorum_at(recording, row.time).is_met_by(set(recording.info.nodes) - unreachable)
 
 
 def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:

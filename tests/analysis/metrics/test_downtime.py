@@ -139,12 +139,12 @@ def test_no_rate_proves_a_downtime_of_zero():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("is_adaptive", "overall_s"), [(True, 0.5), (False, 2)])
-def test_each_fault_has_a_value_and_our_own_stop_of_a_majority_stands_apart(is_adaptive, overall_s):
+@pytest.mark.parametrize(("is_adaptive", "overall_s"), [(True, 1.5), (False, 2)])
+def test_each_fault_has_a_value_and_only_the_time_of_our_own_stop_is_left_out(is_adaptive, overall_s):
     run = modelled(lambda at_ms, *_: 1000 <= at_ms < 1500 or 3000 <= at_ms < 5000)
-    for name, targets, start_ms, end_ms in [("one", ["n1"], 1000, 2000), ("two", ["n1", "n2"], 3000, 4500)]:
+    for name, targets, start_ms, end_ms in [("one", ["n1"], 1000, 2000), ("two", ["n1", "n2"], 3000, 3500)]:
         run.fault(start_ms, end_ms, name=name, targets=targets, keys={"adaptive": is_adaptive})
-        run.event(end_ms + 700, "runner", "step_ended", role="runner", fault=name, has_recovered=True)
+        run.event(start_ms + 1900, "runner", "step_ended", role="runner", fault=name, has_recovered=True)
     assert downtime(run).value == close_to(overall_s)
     assert [judged(run, fault=name, max=1).result for name in ("one", "two")] == ["pass", "fail"]
 
