@@ -103,10 +103,23 @@ def pytest_collection():
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Set the order of the tests, and the groups that xdist gives to one worker."""
+    _leave_later_rows_to_conformance(items)
     if IS_FULL:
         _spread_evenly(items)
     else:
         _group_by_file(items)
+
+
+def _leave_later_rows_to_conformance(items: list[pytest.Item]) -> None:
+    """Apply the mark `ci_rows(count)`: of the rows of a test that CI would run, it runs only the first few."""
+    row_counts: Counter[str] = Counter()
+    for item in items:
+        mark = item.get_closest_marker("ci_rows")
+        if mark and not item.get_closest_marker("conformance"):
+            function = item.nodeid.partition("[")[0]
+            row_counts[function] += 1
+            if row_counts[function] > mark.args[0]:
+                item.add_marker(pytest.mark.conformance)
 
 
 def _group_by_file(items: list[pytest.Item]) -> None:

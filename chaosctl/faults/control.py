@@ -34,6 +34,8 @@ class Control(Protocol):
     """The state of a running system, and the operations that disturb it."""
 
     nodes: tuple[str, ...]
+    voters: tuple[str, ...]
+    """The nodes that count for a majority."""
     servers: tuple[str, ...]
     """Databases and brokers that the nodes use, such as "n1-db"."""
     placement: dict[str, tuple[str, ...]]

@@ -192,7 +192,7 @@ def _followers(control: Control) -> list[str]:
 
 
 def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
-    """Choose from `candidates` at random: one node, running if possible, or a minority or majority of the cluster."""
+    """Choose from `candidates` at random: one node, running if possible, or a minority or majority of the voters."""
     if keyword == FOLLOWER:
         candidates = [node for node in _followers(control) if node in candidates]
         count = 1
@@ -201,8 +201,9 @@ def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
         if running:
             candidates = running
         count = 1
-    elif keyword == "minority":
-        count = (len(control.nodes) - 1) // 2  # The most nodes that still leave a majority: 2 of 5, but 1 of 4.
     else:
-        count = majority(len(control.nodes))
+        candidates = [node for node in candidates if node in control.voters]
+        count = majority(len(control.voters))
+        if keyword == "minority":
+            count = len(control.voters) - count  # The most nodes that still leave a majority: 2 of 5, but 1 of 4.
     return control.random.sample(candidates, min(count, len(candidates)))

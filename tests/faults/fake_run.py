@@ -47,6 +47,7 @@ class FakeControl:
         self.has_labels = False
         self.has_adapters = False
         self.administrator = None
+        self.voters = self.nodes
         self.random = Random(seed)
         self.leaders_newest_first: list[str] = []
         self.down: set[str] = set()  # A test adds a node here to let it exit on its own.

@@ -81,3 +81,21 @@ def test_a_backlog_that_still_drains_is_an_overload_and_no_loss(system):
 def test_the_final_restart_does_not_prolong_an_outage_that_had_ended():
     text = screen('system.pattern = "split-brain"\nfaults = [{ kind = "crash", target = "leader", at = "500ms" }]')
     assert ">=" not in text
+
+
+def test_a_crash_of_the_majority_hits_the_voters():
+    system = 'system = { pattern = "raft", nodes = 7, roles.voter = ["n1", "n2", "n3"] }\nworkload.rate = 20'
+    text = screen(f'{system}\nfaults = [{{ kind = "crash", target = "majority", at = "500ms", duration = "1s" }}]')
+    assert "availability  0 % during faults" in text
+
+
+def test_a_threshold_on_lost_writes_names_the_fault_that_lost_them():
+    text = screen(
+        """
+        system = { pattern = "eventual", nodes = 3 }
+        faults = [{ name = "split", kind = "partition", groups = [["n1"], ["rest"]], at = "400ms", duration = "1s" }]
+        expect.thresholds = [{ metric = "lost-writes", max = 0 }]
+        """,
+        exit_code=1,
+    )
+    assert "fault         split: " in text

@@ -43,7 +43,7 @@ def _completions_of_queued_work(recording: Recording) -> list[int]:
     calm_since_ns = Phases.of(recording).faults_end_ns or 0
     began_ns: dict[str, int] = {}
     completed: set[tuple[str, str]] = set()
-    times_ns = []
+    times_ns: dict[str, int] = {}
     events: list[TaskAccepted | TaskFinished | Began | Committed]
     events = events_of(recording, TaskAccepted, TaskFinished, Began, Committed)
     for event in events:
@@ -52,5 +52,5 @@ def _completions_of_queued_work(recording: Recording) -> list[int]:
         if isinstance(event, TaskFinished | Committed) and (work, event.node) not in completed:
             completed.add((work, event.node))
             if event.time - began_ns[work] > to_ns(recording.info.timeout):
-                times_ns.append(event.time)
-    return times_ns
+                times_ns.setdefault(work, event.time)
+    return list(times_ns.values())

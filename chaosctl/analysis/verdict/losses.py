@@ -89,7 +89,9 @@ def first_stale_read(recording: Recording) -> Miss | None:
         new_misses = [write for write in read.missed if write not in missed_before]
         missed_before.update(new_misses)
         if write := _newest_not_yet_lost(new_misses, read, lost_since_ns):
-            candidates = _candidates(recording, write.ended_ns, read.call)
+            # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
+            since_ns = read.call.invoked.time if recording.info.is_stepwise else write.ended_ns
+            candidates = _candidates(recording, since_ns, read.call)
             if not any(fault in losing_faults for fault in candidates):
                 return Miss(write, read.call, candidates)
     return None
@@ -146,10 +148,11 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
         if {miss.call.node for miss in misses} == readers:
             since_ns = start_ns
             break
-    return since_ns, _first_proof(misses_by_start[since_ns], holders, readers)
+    # Without a proof, we know only that the write was gone at the end.
+    return since_ns, _first_proof(misses_by_start[since_ns], holders, readers) or answers[-1].call
 
 
-def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call:
+def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call | None:
     """Return the first of these reads that cannot be merely stale.
 
     Either all nodes have missed the write by then, or a node that once had it. But such a node may only have asked
@@ -160,7 +163,7 @@ def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) ->
         missing_nodes.add(miss.call.node)
         if missing_nodes == readers or (miss.call.node in holders and not miss.is_in_partition):
             return miss.call
-    return misses[-1].call
+    return None
 
 
 def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[int, int]) -> Call | None:
@@ -171,11 +174,10 @@ def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[in
 
 
 def _candidates(recording: Recording, since_ns: int, read: Call) -> tuple[FaultPeriod, ...]:
+    """Return the faults from a time until a read, or their whole step if they all belong to one."""
     faults = faults_between(recording, since_ns, read.ended_ns)
-    if faults and not read.invoked.final:
-        # A stepwise run reads the data back after each step, so the steps before the last one have left it whole.
-        return step_of(recording, faults[-1]) or faults
-    return faults
+    step = step_of(recording, faults[-1]) if faults else ()
+    return step if all(fault in step for fault in faults) else faults
 
 
 @cached_per_recording

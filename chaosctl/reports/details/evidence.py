@@ -32,7 +32,7 @@ from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.fault_text import list_active_faults
 from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty, time_text
 from chaosctl.support.errors import BadInput
-from chaosctl.support.text import as_sentence, printable
+from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
 MAX_FINDINGS = 7
@@ -89,7 +89,7 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
             ("fault", list_active_faults(faults, run.recording.info.nodes, end_of_run_ns(run.recording))),
         ]
         command = _transcript_command(run, write.invoked.time, read.ended_ns)
-        why = printable(as_sentence(harm.text))
+        why = printable(f"In all, {harm.text}. This is the first case after the fault below.")
         explanations.append(
             Explanation(str(harm.counted_as), Verdict.FAIL, why, rows, command, CheckResult(Verdict.FAIL))
         )

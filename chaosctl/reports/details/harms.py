@@ -77,15 +77,19 @@ def ruled_out_harms(run: StoredRun) -> list[str]:
             phrases = main if check.harm.is_main else others
             phrases.append(f"no {check.harm.text}")
 
-    counts, counted = _counted_harms(run), []
-    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
-    if lost and lost.samples and "lost-writes" not in counts:
-        counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
-    if stale and stale.samples and "stale-reads" not in counts:
-        counted.append("no stale read")
-    if counts:  # Beside such harm, "no wrong answer" would mislead.
+    if _counted_harms(run):  # Beside such harm, "no wrong answer" would mislead.
         others = []
-    return list(dict.fromkeys([*main, *counted, *others]))
+    return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
+
+
+def _counts_of_zero(run: StoredRun) -> list[str]:
+    counted = []
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    if lost and lost.samples and not lost.value and not may_hide_loss(run):
+        counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
+    if stale and stale.samples and not stale.value:
+        counted.append("no stale read")
+    return counted
 
 
 def is_about_consistency(check: CheckResult) -> bool:
@@ -111,6 +115,24 @@ def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, Cause]]:
         name, check = next(iter(failed.items()))
         causes.append((FoundHarm(name, name), cause_of_check(run.recording, check)))
     return causes
+
+
+def causes_of_metric(recording: Recording, metric: str) -> list[Cause]:
+    """Return the causes of the lost writes or the stale reads, if reads show them. Other metrics have none."""
+    misses = []
+    if metric == "stale-reads" and (stale_read := first_stale_read(recording)):
+        misses = [stale_read]
+    elif metric in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
+        misses = main_losses(recording)
+    return [Cause(miss.candidates, miss) for miss in misses]
+
+
+def may_hide_loss(run: StoredRun) -> bool:
+    """Return whether no loss is proven, but reads missed writes that nobody saw again before they were overwritten."""
+    lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
+    if lost is None or stale is None:
+        return False
+    return lost.is_lower_bound and not lost.value and bool(stale.value)
 
 
 def cause_of_check(recording: Recording, check: CheckResult) -> Cause:
@@ -157,12 +179,7 @@ def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
 
 
 def _causes_of_count(run: StoredRun, kind: CountedHarm, check: CheckResult) -> list[Cause]:
-    misses = []
-    if kind == "stale-reads" and (stale_read := first_stale_read(run.recording)):
-        misses = [stale_read]
-    elif kind in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
-        misses = main_losses(run.recording)
-    return [Cause(miss.candidates, miss) for miss in misses] or [cause_of_check(run.recording, check)]
+    return causes_of_metric(run.recording, kind) or [cause_of_check(run.recording, check)]
 
 
 def _noun(run: StoredRun) -> str:

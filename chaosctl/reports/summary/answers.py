@@ -18,10 +18,13 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.reports.details.harms import (
+    Cause,
     FoundHarm,
+    causes_of_metric,
     distinct_causes,
     found_harms,
     is_about_consistency,
+    may_hide_loss,
     ruled_out_harms,
 )
 from chaosctl.reports.details.tables import overall_value
@@ -52,6 +55,8 @@ def harm_rows(run: StoredRun) -> list[Row]:
     for harm in harms:
         if not harm.check:
             rows.append(Row(CONSISTENCY, printable(harm.text), _why_tolerated(run, harm, is_proven=is_proven)))
+    if may_hide_loss(run):
+        rows.append(Row(CONSISTENCY, "writes may be lost", "later writes would hide that"))
 
     if is_proven:
         rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
@@ -65,7 +70,7 @@ def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[Row]:
     """Return a row for each harm. Harms with the same faults stand together, above those faults."""
     texts_by_faults: dict[tuple[Row, ...], list[str]] = {}
     for harm in harms:
-        fault_rows = tuple(_fault_row(run.recording, cause.faults) for cause in harm.causes[:MAX_FAULTS])
+        fault_rows = tuple(_fault_row(run.recording, cause) for cause in harm.causes[:MAX_FAULTS])
         texts_by_faults.setdefault(fault_rows, []).append(printable(harm.text))
 
     rows = []
@@ -167,11 +172,12 @@ def _why_not_measured(run: StoredRun) -> str:
 def fault_row_without_harm(run: StoredRun) -> Row:
     """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
     for _harm, cause in distinct_causes(run):
-        return _fault_row(run.recording, cause.faults)
-    return _fault_row(run.recording, _behind_threshold(run))
+        return _fault_row(run.recording, cause)
+    return _fault_row(run.recording, Cause(tuple(_behind_threshold(run))))
 
 
-def _fault_row(recording: Recording, faults: Sequence[FaultPeriod]) -> Row:
+def _fault_row(recording: Recording, cause: Cause) -> Row:
+    faults = cause.faults
     if not faults:
         has_faults = bool(Phases.of(recording).faults)
         return Row(FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected")
@@ -179,7 +185,11 @@ def _fault_row(recording: Recording, faults: Sequence[FaultPeriod]) -> Row:
         text = abbreviate(list(dict.fromkeys(fault.row.name for fault in faults)))
     else:
         text = "; ".join(_describe(recording, fault) for fault in faults)
-    note = "" if are_one_cause(recording, faults) else f"any or all of these {len(faults)} faults"
+    note = ""
+    if not are_one_cause(recording, faults):
+        note = f"any or all of these {len(faults)} faults"
+    elif cause.miss and all(fault.end_ns < cause.miss.write.invoked.time for fault in faults):
+        note = "a guess: it had ended before the write"
     return Row(FAULT, printable(text), note)
 
 
@@ -202,6 +212,8 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
     if missed is threshold_on(run, DOWNTIME):
         fault = fault_behind_downtime(run.recording)
         return [fault] if fault else []
+    if causes := causes_of_metric(run.recording, missed.metric):
+        return [fault for cause in causes for fault in cause.faults]
 
     # No fault is to blame for a limit that the system had missed before them.
     before = overall_value(run, missed.metric, "before")

@@ -52,18 +52,25 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
     """Return the promise that removes the faults after which all damage began, or "" if there is none."""
     if any(row.fault.file_point for row in recording.faults):
         return ""  # A crash that must hit one step shows a wrong order of steps, and no design that gives data up.
-    failed = [check for check in verdict.checks.values() if check.result == "fail"]
-    causes = [_crash_behind(check, recording) for check in failed]
     visibility = visibility_of(recording)
-    first_misses = [loss.read for loss in losses_of(recording) if not loss.read.invoked.final]
-    causes += [last_fault_before(read.ended_ns, recording) for read in first_misses]
-    crashes = [cause.row.fault for cause in causes if cause and isinstance(cause.row.fault, Crash)]
-    if not crashes or len(crashes) < len(causes) or not all(crash.adaptive for crash in crashes):
-        return ""  # A promise removes only the faults that chaosctl chooses.
-    if any(cause and action_behind(cause, recording) for cause in causes):
-        return ""  # The crash may only have brought out what the action had done.
-    if any(read.missed for read in visibility.reads) and not visibility.lost:
-        return ""  # Reads were stale after the crash, but it has lost nothing.
+    if not visibility.lost and any(read.missed for read in visibility.reads):
+        return ""  # Reads were stale, but no crash has lost anything.
+
+    causes = [_crash_behind(check, recording) for check in verdict.checks.values() if check.result == "fail"]
+    for loss in losses_of(recording):
+        if not loss.read.invoked.final:
+            causes.append(last_fault_before(loss.read.ended_ns, recording))
+    crashes = []
+    for cause in causes:
+        if cause is None or not isinstance(cause.row.fault, Crash):
+            return ""
+        if not cause.row.fault.adaptive:
+            return ""  # A promise removes only the faults that chaosctl chooses.
+        if action_behind(cause, recording):
+            return ""  # The crash may only have brought out what the action had done.
+        crashes.append(cause.row.fault)
+    if not crashes:
+        return ""
     return "no-fsync" if all(crash.disk == POWER_CUT for crash in crashes) else "no-durability"
 
 

@@ -25,6 +25,9 @@ SCREEN_ROWS = 23
 MIN_TIMELINE_ROWS = 3
 MAX_PROBLEMS = 3
 
+MIN_OUTLINE_ROWS = 7
+"""Fewer steps of a protocol do not explain a failure."""
+
 MIN_DIAGRAM_ROWS = 13
 """A shorter diagram of a failure has more gaps than arrows, so the screen grows instead."""
 
@@ -69,6 +72,8 @@ def one_line(run: StoredRun, symbols: Symbols) -> Text:
 def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -> RenderableType:
     """Return about `limit` rows: the steps of a protocol, the diagram of a failure, the steps of a plan, or facts."""
     if outline := summary.outline:
+        if summary.verdict == "fail":
+            limit = max(limit, MIN_OUTLINE_ROWS)
         return Group("", parts.outline_block(outline, outline.shortened(limit), symbols, width), "")
     diagram = summary.diagram if summary.verdict == "fail" else None
     if diagram and isinstance(last := diagram.steps[-1], Note) and last.kind == "violation":

@@ -9,6 +9,7 @@ from operator import attrgetter
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.spans import merge_spans, overlapping_spans
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
@@ -19,6 +20,8 @@ from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.support.units import NS_PER_S
 
+MIN_UNTOLD_SHARE = 1 / 3
+
 
 def longest_outage_phrase(recording: Recording) -> str:
     """Return whom the longest outage hit and after which fault, unless that is obvious."""
@@ -26,7 +29,7 @@ def longest_outage_phrase(recording: Recording) -> str:
     longest = _longest_outage(recording)
     if longest and longest.f:
         words.append(f'for "{longest.f}" operations')
-    elif _cut_off_outages(recording):
+    elif _spares_cut_off_clients(recording, longest):
         phases = demand_of(recording).phases
         has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
         words.append("for the majority" if has_majority else "for the side that went on")
@@ -72,6 +75,12 @@ def _longest_outage(recording: Recording) -> Gap | None:
     return max(notable_outages(outages_of(recording).select(Slice())), key=attrgetter("seconds"), default=None)
 
 
+def _spares_cut_off_clients(recording: Recording, longest: Gap | None) -> bool:
+    """Return whether the system's downtime leaves out clients that were cut off at the same time."""
+    cut_off = merge_spans(gap.span for gap in _cut_off_outages(recording))
+    return bool(overlapping_spans(cut_off, longest.span) if longest else cut_off)
+
+
 def _outages_of_few(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
     of_system = outages_of(recording).of_system
     return [(gap, homes) for gap, homes in listed_outages(recording) if gap not in of_system]
@@ -91,7 +100,7 @@ def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
 def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
     """Return the outages that a timeline shows, each with the homes of its clients, or with none for all clients.
 
-    The clients of one node get a line only if no other line tells of most of their failures.
+    The clients of a side or a node get a line only if other lines leave out much of their failures.
     """
     outages, phases = outages_of(recording), demand_of(recording).phases
     listed: list[tuple[Gap, Collection[str]]] = []
@@ -106,7 +115,7 @@ def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
     for homes, gaps in groups:
         for outage in notable_outages(gaps):
             missed = {call.invoked.index for call in outage.missed}
-            if 2 * len(missed - told) > len(missed):
+            if len(missed - told) > MIN_UNTOLD_SHARE * len(missed):
                 listed.append((outage, homes))
                 told |= missed
     return listed

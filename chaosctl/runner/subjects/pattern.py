@@ -207,6 +207,10 @@ class PatternSubject(Subject):
 
     # What it tells the recording.
 
+    def voters(self) -> tuple[str, ...]:
+        role = self.pattern.quorum_role
+        return self.placement[role] if role else self.nodes
+
     def leader_events(self) -> tuple[str | None, str | None]:
         return self.pattern.leader_event, self.pattern.stepped_down_event
 
@@ -218,7 +222,7 @@ class PatternSubject(Subject):
         shown = {
             node for name, role in role_classes.items() if records_variables(role) for node in self.placement[name]
         }
-        members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
+        members = self.voters()
         election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
         # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
         can_exclude = (election_quorum or 0) + (quorum or 0) > len(members)
