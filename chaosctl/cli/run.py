@@ -125,7 +125,7 @@ def run(
         if save_baseline:
             _save_baselines(names, overrides)
         # With -x, no experiment may start until those before it have ended as expected.
-        if simulate and len(names) > 1 and not exit_first and can_simulate_in_parallel():
+        if simulate and not exit_first and can_simulate_in_parallel(plans):
             runs = stack.enter_context(parallel_simulations(plans, results))
 
         # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.

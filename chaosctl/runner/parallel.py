@@ -31,9 +31,10 @@ _plans: Sequence[Plan]
 _stop: Event
 
 
-def can_simulate_in_parallel() -> bool:
-    """Return whether this machine has several cores, and can fork."""
-    return core_count() > 1 and hasattr(os, "fork")
+def can_simulate_in_parallel(plans: Sequence[Plan]) -> bool:
+    """Return whether there are several plans and cores. Runs of one name take turns, because the last is `latest`."""
+    names = {plan.experiment.name for plan in plans}
+    return len(names) == len(plans) > 1 and core_count() > 1 and hasattr(os, "fork")
 
 
 @contextmanager

@@ -86,7 +86,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         page.click("#pause")
         now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
         forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
-        loss = page.wait_for_text("#forecast", rf"{forecast['end_ns'] / 1e9:.3f} s: FAIL. (\d+ acknowledged [^.]*)")[1]
+        loss = page.wait_for_text("#forecast", rf"{forecast['end_ns'] / 1e9:.3f} s: FAIL. (\d+ acknowledged [^.,]*)")[1]
         page.click("#finish")
         page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")
         page.wait_for_text("#report", "discards its diverging entries")

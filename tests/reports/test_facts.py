@@ -144,11 +144,12 @@ class Files:
         if length is None:
             assert time in answers
             return
+        rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
-        assert length <= 1.006 * (next_answer - time), "no answer interrupts it"
+        assert length <= next_answer - time + rounding_ns, "no answer interrupts it"
         assert any(call["due"] <= time <= call["end"] for call in calls), "it begins with a client that asks"
         failures = [call["due"] for call in calls if not call.get("is_in_time") and time <= call["end"] < next_answer]
-        assert nodes or length >= 0.994 * (max(failures, default=time) - time), "it lasts until the last failure"
+        assert nodes or length + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
 
     def check_share(self, start, end, f, nodes, percent):
         """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
@@ -282,7 +283,7 @@ def test_leader_crash_lists_successor_and_outage(store):
     assert lines_of(store(builder, PASS)) == [
         "1 n2 leads (term 1)",
         "1000 n2 (leader) crashes",
-        "1000 clients are not served for 152 ms",
+        "1000 clients are not served for 0.15 s",
         "1120 n1 leads (term 2)",
         "1152 clients are served again",
         "2000 n2 restarts",
@@ -343,14 +344,14 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
     assert lines_of(store(builder, PASS))[1:3] == [
-        "1000 clients are not served for 502 ms",
+        "1000 clients are not served for 0.50 s",
         "1502 79 % of operations are served until 2.500 s",
     ]
 
 
 def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
     builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
-    assert "2480 clients are not served for 422 ms" in lines_of(store(builder, PASS))
+    assert "2480 clients are not served for 0.42 s" in lines_of(store(builder, PASS))
 
 
 def test_node_restarts_only_after_its_last_crash(store):

@@ -78,7 +78,7 @@ def test_lost_writes_come_before_the_stale_read(judged):
     assert summary.reasons[1].endswith("The damage appeared after split.")
     assert "1 acknowledged write lost" in summary.consistency.value
     assert summary.fault.value.startswith("split: ")
-    assert summary.consistency.value in page.render(run)
+    assert summary.rows[0].value in page.render(run)
 
 
 @pytest.mark.parametrize(("written_ms", "sentence"), [(FINAL_MS - 100, None), (5000, "write is lost on n2.")])

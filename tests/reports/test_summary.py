@@ -65,7 +65,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
     summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
-    assert [(row.name, row.value) for row in summary.rows[1:]] == [
+    assert [(row.name, row.value) for row in summary.rows if row.name != "consistency"] == [
         ("downtime", "1.00 s"),
         ("availability", "0 % during faults, within 2 s"),
         ("availability", "100 % overall"),

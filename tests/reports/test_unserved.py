@@ -114,7 +114,7 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
     counts = [reason["operations"] for reason in document.as_json(run)["unserved"]["all"]]
-    sentence = f"{counts[0]} hit the default request_timeout, 900 ms"
+    sentence = f"{counts[0]} operations hit the default request_timeout, 900 ms"
     reports = [printed(full.render, run), markdown.render(run).replace("\\", ""), page.render(run)]
     assert all(sentence in " ".join(report.split()) for report in [printed(screen.render, run), *reports])
     assert all("not applied in time" in report for report in reports)

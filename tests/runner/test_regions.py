@@ -149,7 +149,7 @@ def test_thresholds_and_reports_have_values_by_region(tmp_path):
 
     screen = output("run", "--simulate", "--set=system.pattern=single", str(file))
     assert "latency-p50 (region asia) was 230 ms" in screen
-    assert "availability 100 % in us (p50 82 ms)" in screen
+    assert " 100 % in us (p50 82 ms)" in screen
     assert "latency-p50, region eu 2 ms" in output("report", "far")
     [metrics_file] = tmp_path.glob("results/far/2*/metrics.json")
     values = json.loads(metrics_file.read_text())["latency-p50"]["values"]

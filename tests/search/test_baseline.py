@@ -296,7 +296,7 @@ def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
     first, sentence, _, _, *metrics = result.stdout.splitlines()
     assert first.endswith("FAIL  ask is worse than its baseline")
     assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
-    assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
+    assert [line.split()[0] for line in metrics[:2]] == ["availability", "latency-p50"]  # Although it changed less.
     assert f"commit a new baseline: chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
 
     summary = (tmp_path / "summary.md").read_text()

@@ -57,15 +57,12 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
         return ""  # Reads were stale, but no crash has lost anything.
 
     causes = [_crash_behind(check, recording) for check in verdict.checks.values() if check.result == "fail"]
-    for loss in losses_of(recording):
-        if not loss.read.invoked.final:
-            causes.append(last_fault_before(loss.read.ended_ns, recording))
+    dated_losses = [loss for loss in losses_of(recording) if not loss.read.invoked.final]
+    causes += [last_fault_before(loss.read.ended_ns, recording) for loss in dated_losses]
     crashes = []
     for cause in causes:
-        if cause is None or not isinstance(cause.row.fault, Crash):
-            return ""
-        if not cause.row.fault.adaptive:
-            return ""  # A promise removes only the faults that chaosctl chooses.
+        if cause is None or not isinstance(cause.row.fault, Crash) or not cause.row.fault.adaptive:
+            return ""  # A promise removes only the crashes that chaosctl chooses.
         if action_behind(cause, recording):
             return ""  # The crash may only have brought out what the action had done.
         crashes.append(cause.row.fault)

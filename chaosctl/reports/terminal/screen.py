@@ -25,7 +25,7 @@ SCREEN_ROWS = 23
 MIN_TIMELINE_ROWS = 3
 MAX_PROBLEMS = 3
 
-MIN_OUTLINE_ROWS = 7
+MIN_OUTLINE_ROWS = 8
 """Fewer steps of a protocol do not explain a failure."""
 
 MIN_DIAGRAM_ROWS = 13

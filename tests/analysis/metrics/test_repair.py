@@ -53,7 +53,7 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
 @pytest.mark.parametrize(
     ("metric", "system", "fault"),
     [
-        ("downtime", 'pattern = "single", nodes = 3', SPLIT),
+        ("downtime", 'pattern = "two-phase-commit", nodes = 3', SPLIT),
         ("convergence-time", 'pattern = "eventual", nodes = 3', SPLIT),
         ("convergence-time", 'pattern = "outbox", nodes = 3', 'kind = "crash", target = "n2"'),
         ("in-doubt-time", 'pattern = "two-phase-commit"', 'kind = "crash", target = "n1", when.event = "prepared"'),

@@ -77,7 +77,7 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
 
 def test_the_page_opens_with_the_answers_of_the_terminal(open_page, simulated):
     run = simulated("split-brain/two-three-refuses")
-    consistency, downtime = open_page(run).find_elements(By.CSS_SELECTOR, ".highlights > .answer .value")
+    consistency, downtime, _cut_off = open_page(run).find_elements(By.CSS_SELECTOR, ".highlights > .answer .value")
     assert consistency.text == "no write lost, no stale read"
     assert "for the majority" in downtime.text
     assert downtime.text in first_screen(run)

@@ -154,7 +154,7 @@ FIGURES = {
     ],
     "bully/leader-crash": ["n5 crash", "n4>!n5 election", "n4>.*n3 answer", "n4>n1,n2,n3 coordinator", "n4 leads"],
     "leader-workers/hot-automatic": ["n1>n2 append to", "n2>n1 append ok", "n1 crash", "n2>.* claim", "n2 leads"],
-    "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n1 leads", "client>n1", "n1>.* append", "n1>client"],
+    "raft/crash": ["n2 crash", ".* request vote", ".* vote yes", "n5 leads", "client>n5", "n5>.* append", "n5>client"],
 }
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 

@@ -111,7 +111,7 @@ def test_an_interrupt_leaves_a_junit_file_that_is_not_green(run_folder, monkeypa
         return real(plan, **options)
 
     monkeypatch.setattr(run_command, "run_one", run_until_second)
-    run_folder("--junit", "junit.xml")
+    run_folder("--junit", "junit.xml", "-x")  # With -x, the runs take turns in this process.
     assert problems_by_suite("junit.xml") == {"first": (0, 0), "chaos/strict.toml": (0, 1), "chaos/third.toml": (0, 1)}
 
 

@@ -35,8 +35,7 @@ def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
     text = first_screen(run)
     assert re.search(".*".join(POINTS[term]), text, re.DOTALL), text
-    has_passed_a_fault = run.verdict.verdict == "pass" and run.recording.faults
-    assert len(text.splitlines()) <= (16 if has_passed_a_fault else 23)
+    assert len(text.splitlines()) <= (23 if run.verdict.verdict == "pass" else 32)
     assert "no fault starts" not in text
 
 
