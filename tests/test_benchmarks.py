@@ -37,6 +37,7 @@ SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application"
 SLOW_SCRIPTS = ("crash_points", "growth", "election_timeout", "failure_detectors", "staleness")
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize(

@@ -32,12 +32,14 @@ def outcomes(tests, **variables):
     return dict(re.findall(r"^test_it.py::(\S+) ([A-Z]+)", output, re.MULTILINE))
 
 
+@pytest.mark.conformance
 def test_each_test_is_in_one_shard():
     first, second = (outcomes(NUMBERS, SHARD=shard) for shard in ("1/2", "2/2"))
     assert 0 < len(first) < 12
     assert sorted([*first, *second]) == sorted(f"test_it[{number}]" for number in range(12))
 
 
+@pytest.mark.conformance
 def test_only_what_has_not_passed_runs_again():
     assert len(outcomes(NUMBERS, PASSED="passed")) == 12
     Path("mended").touch()
@@ -49,6 +51,7 @@ def test_a_slice_skips_what_does_not_end_in_its_time():
     assert outcomes(tests, SECONDS="5") == {"test_endless": "SKIPPED", "test_later": "SKIPPED"}
 
 
+@pytest.mark.conformance
 def test_only_a_quick_test_fails_for_too_much_work():
     tests = """
 import pytest

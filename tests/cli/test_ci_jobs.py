@@ -86,7 +86,7 @@ def write_experiments(folder):
     (folder / "bad.toml").write_text(FAILING_EXPERIMENT)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_path):
     inputs = inputs_on(PAGE) | {"options": "--simulate\n--set description=$(>injected)"}

@@ -52,7 +52,7 @@ def test_a_run_without_metrics_has_empty_values_and_results_cannot_plant_a_formu
     assert (good["metric"], good["unit"], good["value"]) == ("'=1+1", r"' @A1\n\x1b", "-1.0")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_the_docs_load_a_comparison_into_pandas():
     page = PAGE.read_text("utf-8")

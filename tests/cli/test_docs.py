@@ -191,6 +191,7 @@ def checkout(tmp_path):
     return tmp_path
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize(
@@ -236,7 +237,7 @@ def test_commands_exit_as_documented(page, checkout):
     assert failures == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_edits_of_the_tutorial_end_as_it_says():
     fault, threshold, other_faults = re.findall(
         r"```toml\n(.*?)```", (DOCS / "tutorial.md").read_text("utf-8"), re.DOTALL

@@ -72,7 +72,7 @@ def write_with_sibling(folder, code):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, monkeypatch):
     monkeypatch.chdir(repository)
     for line, exit_code in zip(re.findall(r"\n    chaosctl (.*)", PAGE), (1, 0, 0), strict=True):
@@ -280,7 +280,7 @@ def plant_error(file, before):
     return f"{file.name}, line {len(head.splitlines())}: ZeroDivisionError"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("runtime", ["--simulate", pytest.param("--slowdown 1", marks=ON_PROCESSES)])
 def test_an_error_in_a_role_fails_the_run_with_its_line(repository, runtime):
     write_with_sibling(repository, FIXED_IDS)

@@ -37,6 +37,7 @@ def test_an_orphan_is_found_if_it_keeps_its_group_or_its_variables(options):
     assert output == b"True\n"
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "fault",
     [
@@ -53,6 +54,7 @@ def test_a_fault_that_needs_linux_is_refused_before_a_node_starts(tmp_path, faul
     assert not list(Path().rglob("stderr.log"))
 
 
+@pytest.mark.conformance
 def test_a_stepwise_run_names_the_fault_that_it_left_out(tmp_path):
     faults = f'faults=[{HALF_OPEN}, {{kind = "reset", at = "0.3s", duration = "0.1s"}}]'
     settings = [faults, "stepwise=true", "duration=1s", "workload.rate=10"]

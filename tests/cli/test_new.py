@@ -103,7 +103,7 @@ def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
     assert "Did you mean raft/crash?" in str(run_new("raft/crsh").exception)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("more", [[], ["--set", "expect.thresholds=[]"]])
 def test_a_demonstration_that_is_fixed_says_so(more):
     demonstration = ["run", "--simulate", "split-brain/two-three-both-serve", *more]

@@ -21,7 +21,7 @@ def chaosctl(tmp_path):
     return partial(Program(tmp_path).run, PYTHONPATH=str(tmp_path))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_simulation_check_report_and_sweep_work(chaosctl):
     name = "paxos/no-fault"
     for command in (

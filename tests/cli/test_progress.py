@@ -43,7 +43,7 @@ def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
     assert stderr_of_run(tmp_path) == ""
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, monkeypatch):
     monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)
@@ -55,7 +55,7 @@ def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, mo
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_terminal_shows_what_the_run_waits_for_and_no_stray_control_codes(tmp_path):
     ours, theirs = os.openpty()
     command = [sys.executable, "-m", "chaosctl", "run", write_followers(tmp_path, "forgets")]

@@ -53,6 +53,7 @@ def run_pytest(tmp_path):
     return run
 
 
+@pytest.mark.conformance
 def test_each_seed_is_a_test_with_a_command_to_repeat_it(run_pytest, tmp_path):
     files = {
         "passes.toml": PASSING_EXPERIMENT,
@@ -76,6 +77,7 @@ for message in map(json.loads, sys.stdin):
 """
 
 
+@pytest.mark.conformance
 def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
     result = run_pytest({"own.toml": OWN_NODE_EXPERIMENT, "x.py": WRONG_ECHO_NODE}, "--chaos")
     assert result.returncode == pytest.ExitCode.TESTS_FAILED
@@ -83,6 +85,7 @@ def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
     assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("keys", "message"),
     [('system.pattern = "paxoss"', 'Did you mean "paxos"'), ('application = "shop.toml"', "no such file: shop.toml")],

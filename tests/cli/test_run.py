@@ -142,7 +142,7 @@ def test_json_agrees_across_commands(program):
     assert (json.loads(check_result.stdout), check_result.returncode) == (run_document, 1)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
 def test_closed_pipe_keeps_the_exit_code(program, option):
     file = "paxos/no-fault" if option == "--simulate" else program.write(echo_experiment("correct"))
@@ -153,7 +153,7 @@ def test_closed_pipe_keeps_the_exit_code(program, option):
     assert (process.wait(timeout=HANG_TIMEOUT_S), stderr) == (0, "")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("environment", "coloured"), [({}, True), ({"NO_COLOR": "1"}, False)])
 def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
     output = run_on_terminal(program, "run", program.write(echo_experiment("wrong")), **environment)
@@ -182,7 +182,7 @@ def test_live_display_shows_leader_and_partitions(program):
 # Finding the user's program, and explaining input errors.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_command_paths_are_relative_to_the_experiment(program):
     folder = program.folder / "mine"
     folder.mkdir()

@@ -30,6 +30,7 @@ def run_sweep(*arguments, **options):
     )
 
 
+@pytest.mark.conformance
 def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     process = subprocess.Popen(
         [*SWEEP_COMMAND, "--seeds", "5000", "--json"],
@@ -61,6 +62,7 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     assert not resumed["is_interrupted"]
 
 
+@pytest.mark.conformance
 def test_output_starts_with_the_verdict(tmp_path):
     result = run_sweep("--seeds", "3", cwd=tmp_path)
     lines = result.stdout.splitlines()
@@ -73,6 +75,7 @@ def test_output_starts_with_the_verdict(tmp_path):
     assert result.stderr == ""
 
 
+@pytest.mark.conformance
 def test_progress_appears_on_a_terminal(tmp_path):
     controller, terminal = pty.openpty()
     subprocess.run(

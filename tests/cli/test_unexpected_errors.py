@@ -189,7 +189,7 @@ def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_p
         assert event in stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(("files", "nodes"), [(6, 3), (20, 3), (64, 20)])
 def test_open_file_limit_is_reported(files, nodes, tmp_path):
@@ -217,7 +217,7 @@ def test_closed_pipe_keeps_the_exit_code(tmp_path):
     assert (result.returncode, result.stderr) == (ExitCode.REGRESSED, "")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
 def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):

@@ -48,6 +48,7 @@ def chaosctl(environment, monkeypatch):
     )
 
 
+@pytest.mark.conformance
 @pytest.mark.scaled
 def test_commands_of_the_readme_need_no_checkout(chaosctl, environment):
     """CI only validates the experiments that need real time. `make conformance` runs them."""

@@ -279,7 +279,7 @@ def test_unreadable_path_suggests_a_file(name, tmp_path, catalogue):
         load_file(tmp_path / name, catalogue)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=200)
 @given(text=st.text(max_size=60) | st.binary(max_size=60))
 def test_arbitrary_content_causes_no_traceback(text, catalogue):
@@ -294,7 +294,7 @@ TOML_VALUES = st.recursive(
 )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=300)
 @given(path=st.sampled_from(list(locate(VALID_EXPERIMENT).values)), value=TOML_VALUES)
 def test_errors_for_arbitrary_values_have_a_path(path, value, catalogue):

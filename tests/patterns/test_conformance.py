@@ -57,6 +57,7 @@ def _marks(name: str) -> pytest.MarkDecorator:
     return pytest.mark.thorough if name in IN_CI else pytest.mark.conformance
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=_marks(name)) for name in EXPERIMENTS if "simulation" in runtimes_of(name)]
 )
@@ -65,6 +66,7 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
     assert run.as_expected, run.why
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes

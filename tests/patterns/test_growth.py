@@ -42,7 +42,7 @@ def calls_by_function(simulate, pattern: str, seconds: int) -> Counter[object]:
     return calls
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", CASES)
 def test_no_function_is_called_quadratically_often(pattern, simulate):
     short = calls_by_function(simulate, pattern, 1)
@@ -83,7 +83,7 @@ def steps_by_line_of_analysis(simulate, pattern: str, seconds: int) -> Counter[t
     return steps
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", CASES)
 def test_analysis_does_not_compare_each_operation_with_each_fault(pattern, simulate):
     """An hour has 360,000 operations and may have thousands of faults. Pairs of faults stay below MIN_CALLS here."""

@@ -44,7 +44,7 @@ def capacity_of(simulate, pattern: str, overrides: list[str]) -> float:
     return capacity
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", CASES)
 def test_a_pattern_recovers_from_twice_its_capacity(simulate, pattern):
     overrides = ONLY_THE_PROCESSOR_LIMITS.get(load_pattern(pattern).workloads[0], [])

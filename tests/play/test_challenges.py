@@ -154,6 +154,7 @@ def test_each_challenge_has_a_solution():
     assert set(SOLUTIONS) == {name for name in PATTERNS if load_pattern(name).challenge}
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", SOLUTIONS)
 def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser):

@@ -66,7 +66,7 @@ def test_nobody_else_can_play():
         assert player.frame()["faults"]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_ctrl_c_heals_judges_and_saves_a_game_on_processes(monkeypatch):
     monkeypatch.setenv(MARK_VARIABLE, mark := uuid.uuid4().hex)
     with playing("two-phase-commit", "--processes") as player:
@@ -84,7 +84,7 @@ def test_ctrl_c_heals_judges_and_saves_a_game_on_processes(monkeypatch):
     assert not wait_for_leftovers(mark)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_kill_9_leaves_no_process_behind(monkeypatch):
     monkeypatch.setenv(MARK_VARIABLE, mark := uuid.uuid4().hex)
     with playing("raft", "--processes", "--set", "system.nodes=3") as player:
@@ -95,7 +95,7 @@ def test_kill_9_leaves_no_process_behind(monkeypatch):
     assert not wait_for_leftovers(mark)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_idle_connections_do_not_lock_the_player_out():
     with playing("single") as player, ExitStack() as stack:
         for _ in range(2 * server.MAX_CONNECTIONS):
@@ -139,7 +139,7 @@ def test_a_taken_port_is_an_input_error():
     assert "--port: cannot listen" in str(result.exception)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
     shutil.copytree(EXAMPLES / "standby", "standby")
     threshold = 'expect.thresholds=[{ metric = "takeover-time", max = "1ms" }]'

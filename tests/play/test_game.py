@@ -76,6 +76,7 @@ def try_remedy(engine, remedy):
     return {label: results for label, *results in wait_for(lambda: engine.comparison).rows}
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.thorough
 @pytest.mark.scaled
 @pytest.mark.parametrize("seed", range(10 if IS_FULL else 1))
@@ -113,7 +114,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         assert run.verdict.verdict != "fail", run.verdict.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_every_shipped_pattern_and_service_opens():
     shutil.copytree(EXAMPLES, "examples")
     examples = [str(file) for file in Path("examples").rglob("*.toml") if "system" in tomllib.loads(file.read_text())]
@@ -183,7 +184,7 @@ def test_a_move_after_a_rewind_replaces_the_later_ones():
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monkeypatch):
     make_move = Game.make_move
     monkeypatch.setattr(Game, "make_move", lambda *arguments: (make_move(*arguments), time.sleep(0.1))[0])

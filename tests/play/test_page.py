@@ -48,7 +48,7 @@ def _no_errors_in_the_console(browser):
     assert not errors
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back(browser):
     with playing("raft-election") as player:
         page = Page(browser, player)
@@ -96,7 +96,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
     assert api.run("split-brain-played.toml", simulate=True).verdict == "fail"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart(browser):
     with playing("two-phase-commit") as player:
         page = Page(browser, player)
@@ -116,7 +116,7 @@ def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart
     assert (fault["when"], "duration" in fault) == ({"message": "vote"}, True)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_example_service_loses_writes_in_a_partition(browser):
     shutil.copytree(EXAMPLES / "kvd", "kvd")
     with playing("kvd/kvd.toml") as player:
@@ -150,7 +150,7 @@ def test_what_a_node_says_is_no_markup(browser):
         assert not page.texts("img, i, #summary b")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_click_on_a_message_shows_its_content_and_can_drop_it(browser):
     with playing("paxos") as player:
         page = Page(browser, player)

@@ -251,7 +251,7 @@ def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_proces
     check_every_line(on_processes(name).finished.folder)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     fault = 'faults=[{kind="disk", mode="fsync-error", target="leader", at="1s", duration="500ms"}]'
     lines = check_every_line(simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"]))
@@ -265,7 +265,7 @@ def test_loss_of_the_network_is_listed(tmp_path):
     assert any(line.startswith("[network] loses") for line in lines)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_chart_of_operations_rings_each_lost_write(simulated):
     run = simulated("split-brain/two-three-both-serve")
     rings = re.search('<g class="points lost">(.*?)</g>', page.render(run), re.DOTALL)[1]
@@ -433,7 +433,7 @@ def test_a_node_with_a_head_start_resumes_before_its_fault_ends(tmp_path):
     assert {"1200 n1 resumes", "1500 the isolation of n1 ends"} <= set(lines)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("seed", [1, 3])
 def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simulated, seed):
     run = simulated(f"""

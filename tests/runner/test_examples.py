@@ -31,7 +31,7 @@ PROGRAMS = [
 
 
 @pytest.mark.scaled
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_every_example_ends_as_its_file_expects(tmp_path):
     assert len(EXPERIMENT_FILES) == 20

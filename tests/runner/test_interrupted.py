@@ -38,6 +38,7 @@ def wait_for_fault(program):
     return log.parent
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
 def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     file = program.write(ENDLESS_EXPERIMENT)
@@ -63,6 +64,7 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     assert (check.returncode, check.stderr) == (ExitCode.UNKNOWN, "")
 
 
+@pytest.mark.conformance
 def test_a_killed_run_stays_readable(program):
     process = program.start("run", program.write(ENDLESS_EXPERIMENT))
     folder = wait_for_fault(program)
@@ -86,6 +88,7 @@ def test_an_interrupt_skips_the_remaining_experiments(program):
     assert not (program.folder / "results" / "second").exists()
 
 
+@pytest.mark.conformance
 def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
     process = program.start("run", program.write(ENDLESS_EXPERIMENT))
     folder = wait_for_fault(program)
@@ -99,6 +102,7 @@ def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
     assert program.run("report", str(folder)).returncode == 0
 
 
+@pytest.mark.conformance
 def test_a_simulation_can_be_interrupted(program):
     process = program.start("run", "--simulate", "raft-election/leader-crash", "--set", "duration=100m")
     wait_until(lambda: list(program.folder.glob("results/*/*/run.json")))

@@ -213,6 +213,7 @@ asia = { brazil = "300ms" }
 IN_CI = ("multi-paxos", "saga")
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "pattern",
     [

@@ -55,7 +55,7 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
     assert simulate(text, overrides=suggested).verdict == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
 def test_a_short_client_timeout_is_unknown_instead_of_a_failure(simulate, latency, timeout):
     """An operation takes at least two round trips, so none is answered in time."""

@@ -21,6 +21,7 @@ SAMPLED_EXPERIMENTS = sorted(EXPERIMENTS)[::3]
 pytestmark = pytest.mark.thorough  # Each starts a process.
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.parametrize(
     ("leak", "words"),
     [
@@ -50,6 +51,7 @@ def drawn_text(job):
     return dump(plan_of(job).experiment)
 
 
+@pytest.mark.conformance
 def test_a_seed_of_the_swarm_draws_the_same_experiment_in_any_process():
     jobs = [SeedJob(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(4)]
     elsewhere = Pool(drawn_text, workers=1, environment={"PYTHONHASHSEED": "random"})

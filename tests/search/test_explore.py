@@ -157,14 +157,14 @@ def test_a_fault_that_is_never_reached_does_not_pass(name, fault):
     assert run_seed(SeedJob(text_of(name), 1, schedule=(fault,))).verdict == "unknown"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_all_single_faults_take_effect_and_pass():
     document = explore(f"{SCRIPTED} --seeds 1000")
     assert document["passed"] == document["seeds"] > 100
     assert (document["untried_single_faults"], document["exit_code"]) == (0, 0)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "name",
     [
@@ -198,6 +198,7 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
     assert json.loads(repeated.stdout)["why"].startswith(failure["why"])
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
 def test_it_goes_on_until_it_finds_the_expected_failure(broken):

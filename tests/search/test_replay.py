@@ -26,7 +26,7 @@ def test_a_replay_is_identical(run_folder):
     assert (result.divergence, result.reasons) == (None, [])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", ["two-phase-commit/partition", "raft-election/leader-crash", "paxos/all-crash"])
 def test_a_replay_of_a_swarm_run_is_identical(name, tmp_path):
     run = record_seed(SeedJob(text_of(name), 1, swarm=True), tmp_path)

@@ -43,6 +43,7 @@ RARE_EVENTS = {
 }
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)

@@ -55,7 +55,7 @@ def draws(text, seeds=40):
     return [draw_experiment(experiment, seed) for seed in range(seeds)]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
     Path("vr.toml").write_text(f'system = {{ pattern = "{VIEWSTAMPED}", broken = "longest-log" }}')
     assert CliRunner().invoke(app, "explore --limit 1 --seeds 100 --workers 1 vr.toml").exit_code == 1

@@ -76,7 +76,7 @@ def draw_faults(kind):
     return [fault for fault in faults if fault.kind == kind]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.scaled
 def test_drawn_experiment_round_trips():
     shipped = list(EXPERIMENTS.values())

@@ -127,7 +127,7 @@ def test_a_point_that_never_comes_is_no_pass():
 
 @needs_filter
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_read(tmp_path):
     overrides = settings(crash("write *:post", ", sole_copy = true", target="n3"))
     plan = load_plan(EXAMPLES / "kvd/majority.toml", seed=1, overrides=overrides, simulate=False)
@@ -143,7 +143,7 @@ def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_r
 
 @needs_filter
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGKILL])
 def test_no_held_process_outlives_chaosctl(signal_number):
     """The program tells its ID just before its point, so the signal comes while it is held."""

@@ -73,7 +73,7 @@ def test_what_cannot_work_is_refused_before_any_run(command, advice):
     assert not list(Path("results").glob("*/"))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
@@ -182,6 +182,7 @@ def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for
     assert sum(each.generated.time_limit + 10 for each in drawn) == pytest.approx(295, abs=15)
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("passes_before", [0, 1])

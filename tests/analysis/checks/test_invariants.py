@@ -131,6 +131,7 @@ def test_variables_that_never_change_prove_nothing():
     assert run().checks["rule"].result == "unknown"
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("simulate", "point"),
     [

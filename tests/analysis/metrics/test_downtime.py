@@ -75,6 +75,7 @@ def planted(name):
     return f'duration = "3s"\ngrace = "500ms"\nsystem = {{ {system} }}\nfaults = [{{ at = "1300ms", {fault} }}]'
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.parametrize(
     ("name", "rate", "timeout"), quick_first(5, [(name, *clients) for name in PLANTED for clients in CLIENTS])
 )

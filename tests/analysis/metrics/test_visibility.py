@@ -249,7 +249,7 @@ def test_a_write_that_never_arrives_has_no_upper_bound():
     assert measure(run, "convergence-time") == at_least(0.19)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", ["eventual/set-partition", "eventual/siblings-partition"])
 def test_convergence_takes_as_long_as_the_partition(simulate, name):
     run = simulate(name, overrides=["faults[0].duration=1s", "workload.rate=200"])

@@ -83,6 +83,7 @@ PROVOCATIONS = {
 }
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", PROVOCATIONS)
 def test_following_advice_gives_a_result(simulate, name):

@@ -40,6 +40,7 @@ when = { from = "db", to = "api", message = "answer to COMMIT (WRITES)", with_id
 """
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bug", "profiles", "writes", "verdict"),
@@ -157,7 +158,7 @@ def test_a_scenario_with_fixed_ports_reaches_the_run_and_not_the_real_stack(real
     assert select.select(real_stack, [], [], 0)[0] == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("is_chosen", [True, False])
 def test_without_a_network_of_its_own_no_scenario_starts_beside_the_real_stack(real_stack, is_chosen):
     copy_project("vouchers")

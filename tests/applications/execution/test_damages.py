@@ -91,6 +91,7 @@ def try_damages(kind, tunnel, wait, endings):
             store.repair(damage.place)
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("kind", ["postgresql", "redis", pytest.param("mariadb", marks=pytest.mark.conformance)])
 def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
     require(kind)

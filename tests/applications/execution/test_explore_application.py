@@ -83,7 +83,7 @@ def test_an_operation_that_ends_in_several_ways_without_a_fault_is_undecided():
     assert "[expect.outcomes]" in str(result["not_tested"])
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_search_that_was_cut_short_does_not_pass():
     result = explore(write_shop("none"), "--limit=1")
     assert (result["verdict"], result["findings"]) == ("unknown", [])

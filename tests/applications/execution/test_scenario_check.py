@@ -50,7 +50,7 @@ when = { from = "api", to = "store", message = "%s" }
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("habit", "message", "verdict"),
     [("bug", "SET seen:*", "fail"), ("plain", "SET seen:*", "pass"), ("slow", "INCRBY calls:*", "pass")],
@@ -65,7 +65,7 @@ def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit,
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_assertion_counts_although_the_second_click_gets_a_server_error():
     require("redis")
     text = (WALLET % ("locked", "SET seen:*")).replace('kind = "reset"', 'kind = "race"\nagainst = "itself"')

@@ -59,7 +59,7 @@ def copy_tickets():
         Path(source.name).write_text(source.read_text().replace('"python3"', json.dumps(sys.executable)))
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
     copy_tickets()
     result = explore("tickets.toml", "--only=tickets/", "--limit=2")
@@ -81,7 +81,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_request_that_is_under_way_at_a_kill_does_not_stay_in_the_results():
     Path("api.py").write_text(HANGS_AT_A_POST)
     Path("scenario.py").write_text("import sys, urllib.request; urllib.request.urlopen(sys.argv[1], b'a secret')")

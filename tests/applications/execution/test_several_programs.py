@@ -78,7 +78,7 @@ def test_a_bug_is_found_in_the_program_that_has_it_and_its_regression_test_fails
     assert run_chaosctl("run", finding["file"]).returncode == ExitCode.PASSED
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_load_reaches_every_replica_of_every_program(wallet):
     process = run_chaosctl("run", wallet, "--set=faults=[]", "--set=duration=2s", "--set=workload.rate=3")
     assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN), process.stdout + process.stderr

@@ -18,7 +18,7 @@ def server():
         yield listener
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_search_stops_if_only_a_fault_leads_to_the_server(server):
     port = server.getsockname()[1]
     write_files(f"if os.path.getsize('orders'): kept = write(('127.0.0.1', {port})); time.sleep(600)")

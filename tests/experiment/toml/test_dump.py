@@ -109,7 +109,7 @@ EXPERIMENTS = st.fixed_dictionaries(
 )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @settings(max_examples=150)
 @given(data=EXPERIMENTS)
 def test_experiment_round_trips(data, catalogue):

@@ -36,7 +36,7 @@ NODES = ["n1", "n2", "n3", "n4", "n5"]
 # Whole runs.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("case", every_third(CASES))
 def test_majority_rule_prevents_double_spending(case, simulate):
     both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)

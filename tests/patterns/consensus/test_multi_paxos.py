@@ -90,7 +90,7 @@ def test_lagging_node_installs_a_snapshot(simulate):
     assert run.metric("recovery-time") < 0.8
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_stable_leader_prepares_once(simulate):
     run = simulate("multi-paxos/no-fault")
     assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
@@ -107,7 +107,7 @@ def test_stalled_proposal_is_not_sent_under_a_later_ballot(simulate):
     assert run.verdict == "pass", run.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ["multi-paxos", "raft"])
 def test_a_log_recovers_from_a_spike_that_overloaded_its_leader(simulate, pattern):
     # At 1 ms for each message, 20 operations per second keep the leader of five nodes about half busy.

@@ -127,7 +127,7 @@ def test_detection_time_is_within_its_bound(simulate):
     assert fixed.metric("detect-time") <= (suspect_ms + round_trip_ms) / 1000
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", ["bully", "ring"])
 def test_election_uses_the_configured_detector(pattern, simulate):
     detect_times = {}

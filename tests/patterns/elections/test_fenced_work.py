@@ -105,6 +105,7 @@ def test_isolated_leader_does_no_damage(pattern, simulate):
     assert run.metric("damaging-writes") == 0
 
 
+@pytest.mark.conformance
 def test_fencing_refuses_the_writes_of_a_second_leader(simulate):
     damaged = simulate("bully/no-fence")
     fenced = simulate("bully/both-sides-work")

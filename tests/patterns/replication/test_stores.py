@@ -30,7 +30,7 @@ def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
     assert run.metric("stale-reads") == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_siblings_keep_writes_that_last_writer_wins_loses(simulate):
     siblings = simulate("eventual/siblings-partition")
     last_writer_wins = simulate("eventual/partition")
@@ -40,7 +40,7 @@ def test_siblings_keep_writes_that_last_writer_wins_loses(simulate):
     assert last_writer_wins.metric("lost-writes") > 0
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_slow_clock_breaks_wall_stamps_but_not_lamport_stamps(simulate):
     wall = simulate("eventual/clock-offset")
     lamport = simulate("eventual/clock-offset", overrides=["system.options.stamps=lamport"])

@@ -16,6 +16,7 @@ def abort_rates_by_cause(run, phase="all"):
     return {row.type: row.value for row in rows if row.value}
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.parametrize(
     ("experiment", "cause", "overrides"),
     every_third(

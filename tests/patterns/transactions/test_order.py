@@ -31,6 +31,7 @@ def audited_balances(run):
     return {account: balance for audit in audits for account, balance in audit.value.items()}
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_goods_and_money_are_conserved(pattern, simulate):
     run = simulate(f"{pattern}/order")
@@ -47,6 +48,7 @@ def test_goods_and_money_are_conserved(pattern, simulate):
     assert {len(event["participants"]) for event in (*run.events("began"), *commits)} == {3}
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("pattern", every_third(PATTERNS))
 @pytest.mark.parametrize("seed", every_third(range(1, 4)))
 def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):

@@ -58,6 +58,7 @@ def test_only_what_has_failed_has_a_red_tile(open_page, store):
     assert all(words in red for words in ("94 %", "✗", "during faults", "at least 95 %"))
 
 
+@pytest.mark.conformance
 def test_rafts_table_of_states_fits_1280_pixels(open_page, simulated):
     browser = open_page(simulated("raft/crash"))
     assert browser.find_elements(By.CSS_SELECTOR, ".states .log")

@@ -159,6 +159,7 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
+@pytest.mark.ci_rows(2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", FIGURES)
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
@@ -300,7 +301,7 @@ faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "50ms", durati
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simulated, monkeypatch):
     """Without a rate, something arrives in every instant in which a timer fires."""
     monkeypatch.setattr(threads, "MAX_ROWS", 4000)
@@ -325,6 +326,7 @@ NEEDS = {
 CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[] if name in CAUSAL_SAMPLE else pytest.mark.conformance) for name in BUILT_IN]

@@ -62,6 +62,7 @@ def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     assert result.stderr == "results/correct cannot be written: Not a directory. Choose another folder.\n"
 
 
+@pytest.mark.conformance
 @pytest.mark.linux
 def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs):
     file = program.write(echo_experiment("correct", duration="60s"))
@@ -99,6 +100,7 @@ def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
     assert result.returncode == ExitCode.RUN_ERROR
 
 
+@pytest.mark.conformance
 def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
     quiet_bytes = measure_peak_bytes(program, echo_experiment("correct", duration="500ms"))
     flooded_bytes = measure_peak_bytes(program, echo_experiment("flood", "n2", duration="500ms"))

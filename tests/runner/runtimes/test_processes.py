@@ -341,7 +341,7 @@ def test_a_flooding_node_does_not_starve_another(run):
     run(scenario)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("line", ["x", "request 17 " + "x" * 500], ids=["many lines", "many bytes"])
 def test_a_flood_on_stderr_is_thinned_and_hides_no_later_line(run, tmp_path, line):
     async def scenario(cluster):

@@ -27,6 +27,7 @@ CRASH = 'kind = "crash", target = "follower"'
 ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second of four.
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("overrides", "expected"),
@@ -94,6 +95,7 @@ FAR_CLIENTS = [
 ]
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "fault", ['kind = "partition", shape = "one-way"', 'kind = "loss", probability = 1.0', 'kind = "delay"']
@@ -159,7 +161,7 @@ expect = { checks = ["read-your-writes"] }
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_client_that_fails_over_begins_a_new_session(simulate):
     run = simulate(SLOW_REPLICATION, seed=1)
     assert run.finished.verdict.checks["read-your-writes"].result == "pass"
@@ -175,7 +177,7 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
     assert not any(call.has_timed_out for call in moved)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("arguments", "words"), [([], "clients that fail over"), (["--set", PINNED], "pinned clients")]
 )

@@ -70,7 +70,7 @@ SEEDS = range(5)
 """Several runs, because a single crash may find no write under way."""
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("overrides", "expected"),
     [

@@ -108,7 +108,7 @@ def test_a_probe_reads_the_key_after_a_refused_cas(simulate):
     assert run.finished.verdict.checks["progress"].result == "pass", run.why
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_start_that_operations_outlast_by_moving_does_not_lower_the_throughput(simulate):
     """The leader needs 2 ms for each task. While it is elected, each operation visits many of the 34 nodes."""
     run = simulate("leader-workers/bottleneck", overrides=["system.nodes=34"])

@@ -31,6 +31,7 @@ def address(distributed):
         yield cluster.scheduler_address
 
 
+@pytest.mark.conformance
 def test_killed_worker_loses_no_job(address):
     finished = []
     for number, worker in DaskPool(jobs.slow_worker_pid, address).run(range(100)):
@@ -40,6 +41,7 @@ def test_killed_worker_loses_no_job(address):
     assert sorted(finished) == list(range(100))
 
 
+@pytest.mark.conformance
 def test_a_cluster_gives_the_same_results_as_this_machine(address):
     seed_jobs = [SeedJob(text_of("paxos/own-value"), seed) for seed in range(6)]
 
@@ -51,6 +53,7 @@ def test_a_cluster_gives_the_same_results_as_this_machine(address):
     assert remote == local
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("command", "key"),
     [

@@ -90,7 +90,7 @@ def shrunk() -> ShrinkResult:
     return shrink(load_planted(), PLANTED_SEED, Budget())
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_irrelevant_faults_are_removed(shrunk: ShrinkResult) -> None:
     assert [fault.name for fault in shrunk.experiment.faults] == ["guilty"]
     assert len(shrunk.removed["faults"]) == 3
@@ -115,7 +115,7 @@ def test_result_still_fails(shrunk: ShrinkResult, tmp_path: Path) -> None:
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_budget_stops_shrinking() -> None:
     result = shrink(load_planted(), PLANTED_SEED, Budget(runs=4))
     assert (result.runs, result.is_cut_short) == (4, True)

@@ -239,7 +239,7 @@ def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, 
     assert ("Its reason." in json.dumps(result["swarm"])) == (seed_verdict != "pass")
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     Path("ids.toml").write_text(ids_file("wraps"))
@@ -256,7 +256,7 @@ def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     assert f"../{run.name}/report.html" in Path("results/ids/verify/verify.html").read_text()
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 def test_one_worker_finds_an_expected_violation_of_liveness(monkeypatch):
     monkeypatch.setattr("chaosctl.search.verify.HEAD_START_ROUNDS", 0)

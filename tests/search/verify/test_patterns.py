@@ -21,6 +21,7 @@ def verify_shipped(name, *overrides):
     return result_of(Verification(load_plan(find_experiment(name), seed=None, overrides=overrides, simulate=True)))
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(("pattern", "variant", "check"), CLASSIC_BUGS)
 def test_the_exhaustive_search_finds_a_classic_bug(pattern, variant, check, monkeypatch):
@@ -42,7 +43,7 @@ def test_a_no_of_a_prepared_participant_during_a_slow_sync_is_no_violation():
     assert verify_shipped("two-phase-commit/verify", bounds)["verdict"] == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_one_acceptance_chooses_two_values_in_the_fewest_steps():
     """Each value needs its client's request, a prepare to one other node, and that node's promise."""
     steps = verify_shipped("paxos/one-accepts")["counterexample"]["steps"]

@@ -158,7 +158,7 @@ def output_with_scenario(action, *settings):
 
 
 @needs_filter
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_scenario_reaches_a_real_server_only_after_following_the_advice(server):
     action = f"write(('127.0.0.1', {server.getsockname()[1]})).close()"
     output = output_with_scenario(action)
@@ -171,7 +171,7 @@ def test_a_scenario_reaches_a_real_server_only_after_following_the_advice(server
 
 
 @needs_filter
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_scenario_may_ignore_a_refusal_and_reach_its_own_server(server):
     port = server.getsockname()[1]
     output = output_with_scenario(f"""

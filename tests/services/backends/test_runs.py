@@ -53,6 +53,7 @@ def test_a_full_disk_fault_needs_root(on_processes, monkeypatch):
         on_processes("two-phase-commit/postgresql-disk-full")
 
 
+@pytest.mark.conformance
 def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
     need("postgresql")
     experiment = EXPERIMENTS["two-phase-commit/postgresql-manager-crash"]

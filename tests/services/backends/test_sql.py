@@ -103,6 +103,7 @@ async def disconnect_between_writes(node):
         await tx.put("never-written", 1)
 
 
+@pytest.mark.conformance
 @pytest.mark.trio
 async def test_only_committed_transactions_survive_a_restart(server, role):
     disk = Disk()
@@ -265,6 +266,7 @@ COMMITS_PER_CLIENT = 125
 """Enough to hit MariaDB's bug about five times."""
 
 
+@pytest.mark.conformance
 def test_no_acknowledged_commit_is_lost(server):
     """MariaDB 10.11 loses one in 200 if it is told to commit while the connection that prepared it ends."""
     kind, _, address = server.partition(":")

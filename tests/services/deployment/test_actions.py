@@ -53,7 +53,7 @@ def operator(command, when):
     return f'{{ name = "{command}", kind = "operator", command = "{command}", target = "n1", {when} }}'
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("version", ["lossy", "correct"])
 def test_the_default_plan_finds_a_compaction_that_drops_writes(version):
     finished = run('compact = { post = "/compact" }', 'duration = "2s"\nexpect.promise = "no-durability"', version)
@@ -84,7 +84,7 @@ def test_actions_that_fail_or_hang_give_unknown_with_their_output_and_leave_noth
     assert not [each for each in psutil.process_iter(["cmdline"]) if each.info["cmdline"] == ["sleep", "987"]]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_an_upgrade_kills_a_program_that_ignores_sigterm_and_outlasts_a_crash():
     actions = f"""reload = {{ run = ["kill", "-HUP", "{{pid}}"] }}
 upgrade = {{ start = {start("new")}, kill_after = "1s" }}"""

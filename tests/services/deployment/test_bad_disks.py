@@ -120,7 +120,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 # Damaged files.
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),

@@ -46,7 +46,7 @@ def offsets_seen(node):
     return {way: [offset for offset, _ in groupby(offsets)] for way, offsets in seen.items()}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_step_reaches_children_and_restarts_and_counts_only_at_a_running_node():
     finished = run(
         f'name = "running", {CLOCK}, target = "n2", at = "500ms", duration = "4s"',

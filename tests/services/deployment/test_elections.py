@@ -122,7 +122,7 @@ def test_only_a_stepwise_run_can_wait_for_a_takeover():
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "takeover"'])
 def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
@@ -134,7 +134,7 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("rule", "comparison", "outcome"),
     [
@@ -152,7 +152,7 @@ def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, 
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_later_fault_cannot_hide_a_follower_that_has_lost_its_leader(tmp_path):
     crash = '{ kind = "crash", target = "n3", at = "%s", restart_after = "100ms" }'
     overrides = [f"faults=[{crash % '1s'}, {crash % '2s'}]", "duration=3s"]

@@ -71,7 +71,7 @@ operations.write = { put = "/{key}", body = "{value}" }
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     "fault",
     ['kind = "crash", target = "n2"', 'kind = "command", start = ["touch", "n2-closed"], end = ["rm", "n2-closed"]'],

@@ -74,7 +74,7 @@ environment.NODE = "{{name}}"
 LEADER = 'leader = { get = "/", success = "n1" }'
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("start", "arguments"),
     [

@@ -106,7 +106,7 @@ def test_a_crashed_service_comes_back_with_its_data(run_example):
     assert sorted(ready) == ["n1", "n1", "n2", "n2", "n3", "n3"]
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_bypassing_the_proxy_makes_the_verdict_unknown(run_example, tmp_path):
     program = tmp_path / "avoids.py"
     program.write_text(PROXY_BYPASSING_LAUNCHER)
@@ -147,7 +147,7 @@ write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
         assert run_one(plan, tmp_path, simulate=False).verdict.verdict == "pass"
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -191,6 +191,7 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
 """.replace("LONG", "x" * 300)  # An argument that is too long to be a file name.
 
 
+@pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("operation", "message"),

@@ -41,7 +41,7 @@ def patient_pair(tmp_path):
     return start_with(str(tmp_path / "pair.py")), *WITHOUT_FAULTS, *PATIENT_CLIENTS
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_healthy_pair_serves_every_operation(tmp_path, patient_pair):
     result = run("asynchronous", tmp_path, *patient_pair)
     assert result.verdict.checks["progress"].result == "pass"
@@ -49,7 +49,7 @@ def test_a_healthy_pair_serves_every_operation(tmp_path, patient_pair):
     assert list(undeclared_status_hints(result.recording)) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
     result = run("asynchronous", tmp_path, *patient_pair, "system.service.operations.write.refused=[]")
     [hint] = undeclared_status_hints(result.recording)
@@ -57,7 +57,7 @@ def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
     assert result.metrics.find("availability", f="read").value == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_last_writes_before_a_crash_reach_the_primary(tmp_path, patient_pair):
     """If the standby's refusals ended them, the crash would come before any was acknowledged, and could lose none."""
     crash = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "100ms" }]'

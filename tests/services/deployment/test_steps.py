@@ -103,7 +103,7 @@ def test_a_store_that_syncs_first_passes_the_hold():
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_hold_that_meets_no_sync_is_not_tried_and_casts_no_doubt():
     """The store keeps its log outside {data}, so no power cut loses it."""
     start = [sys.executable, str(PROGRAM), "n1", "{listen:80}", "", str(Path.cwd()), "never-syncs"]
@@ -147,6 +147,7 @@ def test_a_cut_link_lasts_until_one_of_two_leaders_steps_down(bug):
         assert cuts == [["n1", "n2"], ["n1", "n3"]] or skip_at_end(finished.verdict.disturbance)
 
 
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(
     ("bug", "name", "link"),
@@ -169,6 +170,7 @@ def test_one_renamed_step_of_a_saved_plan_does_what_it_did_there(bug, name, link
         assert fails_given_time("leader-steps-down", finished.recording)
 
 
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(
     "bug",

@@ -111,7 +111,7 @@ def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, cras
     assert sum(fault.name == "restart-in-partition" for fault in faults) == len(crashed)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_lock_is_released_after_a_crash_behind_held_messages(tmp_path):
     hold = '{ kind = "delay", from = "n1", to = "n2", at = "500ms", duration = "100ms" }'
     crash = '{ kind = "crash", target = "n1", at = "500ms", duration = "100ms" }'

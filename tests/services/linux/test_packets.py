@@ -52,6 +52,7 @@ def mark(monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
+@pytest.mark.conformance
 @pytest.mark.usefixtures("mark")
 def test_a_correct_store_passes_under_packet_faults(tmp_path):
     overrides = (f"faults=[{', '.join(PACKET_FAULTS)}]", "duration=3s")
@@ -221,6 +222,7 @@ def test_a_packet_does_not_wait_for_an_earlier_one_with_a_longer_delay():
             assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == "b'b'\n"
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("host", ["239.1.2.3", "255.255.255.255", "198.18.255.255"])
 @pytest.mark.usefixtures("mark")
 def test_multicast_and_broadcast_arrive_but_cross_no_partition(host):
@@ -263,6 +265,7 @@ AS_ORDINARY_USER = ["unshare", "--user", "--map-user=1000", "--map-group=1000"] 
 """Without any capability, but with our access to files."""
 
 
+@pytest.mark.conformance
 def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
     node_count = 3
     arguments = ["run", KVD_EXPERIMENT, "--set", "system.service.network=packets", "--results", tmp_path]

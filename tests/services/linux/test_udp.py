@@ -39,6 +39,7 @@ def run(folder, way, *overrides):
     return run_slow_enough(plan, folder / "results", notify=notices.append).plan.subject.mechanism(), notices
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("way", ["listen", pytest.param("self", marks=pytest.mark.conformance)])
 def test_nodes_that_need_udp_to_start_get_packets(tmp_path, way):
     if refused := why_namespaces_are_forbidden():
@@ -48,6 +49,7 @@ def test_nodes_that_need_udp_to_start_get_packets(tmp_path, way):
     assert 'network = "packets"' in notice
 
 
+@pytest.mark.conformance
 @pytest.mark.parametrize(
     ("way", "overrides"), [("listen", ["system.service.network=streams"]), ("own-port", []), ("direct", [])]
 )

@@ -279,7 +279,7 @@ def run(tmp_path):
     return run
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("bug", "expected"), [("none", "pass"), ("twice", "fail")])
 def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, expected):
     check = run(SHOP, f"system.environment.BUG={bug}").verdict.checks["effects"]

@@ -111,7 +111,7 @@ def misspelt_run(tmp_path_factory):
         return Run(folder, MISSPELT_AND_COUNTED_FAULTS, *overrides), port
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("fault", "orders"), [("request", 1), ("answer", 2)])
 def test_a_client_repeats_its_request_after_a_reset(aimed_run, fault, orders):
     hit = aimed_run.hit_by(fault)
@@ -146,7 +146,7 @@ def test_the_log_has_labels_but_no_bodies(aimed_run):
     assert {note for note in untested_notes(aimed_run.recording) if "hung up" not in note} <= {UNGUARDED.template}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize(("fault", "nth"), [("second", 2), ("fourth", 4)])
 def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
     run, _ = misspelt_run

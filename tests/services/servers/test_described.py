@@ -76,6 +76,7 @@ def suite_of(experiment):
     return pytest.mark.thorough if experiment in EXPERIMENTS_IN_CI else pytest.mark.conformance
 
 
+@pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize("name", [pytest.param(name, marks=suite_of(name)) for name in SYSTEM_EXPERIMENTS])
 def test_a_real_system_ends_as_published(run_file, name):
@@ -86,7 +87,7 @@ def test_a_real_system_ends_as_published(run_file, name):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 @pytest.mark.parametrize("name", ["postgresql", pytest.param("mariadb", marks=pytest.mark.conformance)])
 def test_a_database_is_serializable_through_a_crash(run_file, name):
     crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
@@ -106,7 +107,7 @@ def test_etcd_is_linearizable_under_every_fault(run_file, network):
 
 
 @pytest.mark.processes
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
     assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
 
