@@ -63,7 +63,12 @@ def host_on_processes(
     async def root_task() -> None:
         with interrupts.cancellable():
             # In a search, the nodes are adapters that mostly sleep, and every message passes the runner.
-            runtime = Processes(supervisor, slowdown=folder.slowdown, watches_nodes=not plan.is_instance)
+            runtime = Processes(
+                supervisor,
+                slowdown=folder.slowdown,
+                watches_nodes=not plan.is_instance,
+                sees_backlogs=plan.subject.can_run_slower,
+            )
             async with runtime, trio.open_nursery() as nursery:
                 conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), make_driver)
                 nursery.start_soon(conductor.deployment.carry_traffic, runtime)

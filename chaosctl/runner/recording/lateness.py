@@ -95,8 +95,7 @@ class Lateness:
 
     def _record_stalls(self, delay: MachineDelay) -> None:
         """Record the stalls that may have moved a measured time, even if they let no timeout expire."""
-        # Beside real programs we see only the adapters, and so cannot tell who has used the CPUs.
-        saturations = delay.saturations if self._tolerance.can_run_slower else ()
+        saturations = delay.saturations
         other_stalls = self._sync_stalls + [(RUNNER, saturation.stall) for saturation in saturations]
         lengths = [(stall.length_ns, process) for process, stall in other_stalls]
         longest_ns, process = max([(delay.longest_ns, delay.process), *lengths])

@@ -94,6 +94,8 @@ class DelayMonitor:
     def __init__(self, slowdown: float, now_ns: Callable[[], int]) -> None:
         self.pids_by_name: Callable[[], Mapping[str, int]] = dict
         """Returns the processes to sample."""
+        self.sees_backlogs = True
+        """False beside real programs. We sample only their adapters, and a slow start of one is no backlog."""
         self._now_ns = now_ns
         self._slowdown = slowdown
         self._rounding_ns = EPOLL_ROUNDING_NS / slowdown
@@ -175,7 +177,7 @@ class DelayMonitor:
                     runner_ran_ns += used.ran_ns
 
         self._windows.append(_Window(start_ns, by_thread, runner_ran_ns))
-        if len(self._windows) == SATURATION_WINDOWS:
+        if self.sees_backlogs and len(self._windows) == SATURATION_WINDOWS:
             self._record_saturation()
 
     def _record_wait(self, process: str, thread: str, used: CpuTime, real_ns: float) -> None:
@@ -183,7 +185,7 @@ class DelayMonitor:
         delay_ns = round(used.waited_ns / self._slowdown)
         backlog_ns = self._backlog_ns_by_thread.pop(thread, 0)
         never_rested = used.ran_ns + used.waited_ns > RESTLESS_SHARE * real_ns
-        if never_rested and used.waited_ns > MIN_STARVED_SHARE * real_ns:
+        if self.sees_backlogs and never_rested and used.waited_ns > MIN_STARVED_SHARE * real_ns:
             delay_ns += backlog_ns
             self._backlog_ns_by_thread[thread] = delay_ns
         self.record_delay(process, delay_ns)

@@ -63,9 +63,12 @@ class Processes:
 
     Its clock starts at `origin_ns` on CLOCK_MONOTONIC, and passes `slowdown` times slower than that clock.
     Without `watches_nodes`, only late timers show a busy machine, which costs far less.
+    `DelayMonitor` explains `sees_backlogs`.
     """
 
-    def __init__(self, supervisor: Supervisor, *, slowdown: float = 1.0, watches_nodes: bool = True) -> None:
+    def __init__(
+        self, supervisor: Supervisor, *, slowdown: float = 1.0, watches_nodes: bool = True, sees_backlogs: bool = True
+    ) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore
@@ -75,6 +78,7 @@ class Processes:
         self._watches_nodes = watches_nodes
 
         self._timers = Timers(slowdown)
+        self._timers.delays.sees_backlogs = sees_backlogs
         self.origin_ns = self._timers.origin_ns
         self.now_ns = self._timers.now_ns  # Called for every message, so it does without a forwarding method.
 
