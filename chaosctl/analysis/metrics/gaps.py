@@ -223,6 +223,8 @@ class _Answers:
         # Each operation that was sent proves that the system was down when its answer was expected.
         proofs_ns = [max(start_ns, self._expected_ns(call)) for call in missed if call.error != NOT_SENT]
         first_ns, last_ns = min(proofs_ns, default=start_ns), max(proofs_ns, default=start_ns)
+        if unsent := [call for call in missed if call.error == NOT_SENT]:
+            last_ns = self._last_failed_probe_ns(unsent, since_ns=last_ns)
 
         if self._ends_with_wait(number, missed):
             end_ns = until_ns
@@ -237,6 +239,17 @@ class _Answers:
         has_failed_to_end = until_ns >= self._demand.end_ns and not all(call.is_answered for call in missed)
         is_open = has_failed_to_end or number == len(self._answers)
         return Gap((since_ns, until_ns), (first_ns, last_ns), start_ns, end_ns, self.missed[number], is_open=is_open)
+
+    def _last_failed_probe_ns(self, unsent: list[Call], since_ns: int) -> int:
+        """Return until when probes prove an outage. In a long one, the runner holds the load back, and only probes."""
+        routes = {(call.invoked.f, call.home) for call in unsent}
+        last_ns = since_ns
+        for probe in self._demand.probes:
+            if since_ns < probe.invoked.time <= unsent[-1].due_ns and (probe.invoked.f, probe.node) in routes:
+                if probe.is_answered:
+                    break
+                last_ns = probe.invoked.time
+        return last_ns
 
     def evidence(self, number: int, missed: list[Call]) -> list[Call]:
         """Return operations that a gap has missed, with the first one several times if it hung."""

@@ -150,6 +150,18 @@ def test_each_fault_has_a_value_and_only_the_time_of_our_own_stop_is_left_out(is
     assert [judged(run, fault=name, max=1).result for name in ("one", "two")] == ["pass", "fail"]
 
 
+def test_failed_probes_prove_an_outage_while_the_load_is_held_back():
+    run = RunBuilder().fault(1000, 1100)
+    for at_ms in range(0, 4000, 50):
+        is_down, is_held_back = 1000 <= at_ms < 3000, 1500 <= at_ms < 3000
+        if is_held_back:
+            run.call(at_ms, 0, "fail:not-sent")
+        run.call(at_ms, 2, "fail:temporarily-unavailable" if is_down else "ok")
+        for row in run.recording.operations[-2:]:
+            row.probe = is_held_back
+    assert judged(run, max=1.5).result == "fail"
+
+
 def test_a_later_fault_does_not_cut_an_outage_short():
     run = modelled(between(1000, 2000)).fault(1000, 1100, name="first").fault(1200, 1300, name="second")
     assert run.value("downtime", fault="first") == close_to(1)
