@@ -82,7 +82,10 @@ def first_stale_read(recording: Recording) -> Miss | None:
     if visibility_of(recording).is_guess:
         return None
     lost_since_ns = {loss.write.invoked.index: loss.read.ended_ns for loss in losses_of(recording)}
-    losing_faults = [fault for loss in main_losses(recording) for fault in loss.candidates]
+    losing_faults: list[FaultPeriod] = []
+    for loss in main_losses(recording):
+        if are_one_cause(recording, loss.candidates):  # A mere candidate explains nothing.
+            losing_faults += loss.candidates
     missed_before: set[Write] = set()
     for read in visibility_of(recording).reads:
         # Only the first miss of a write counts. Later ones may meet other faults, which have not caused them.

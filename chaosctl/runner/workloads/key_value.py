@@ -34,6 +34,9 @@ from chaosctl.runner.workloads.workload import (
 CAS_RACE_SHARE = 0.5
 """Share of races, which are operations sent at the same moment, that consist of compare-and-sets."""
 
+SHARE_OF_OLD_READS = 0.25
+"""So many reads go to keys that were set aside. If only the final reads did, no loss could be tied to its fault."""
+
 
 class KeyValueOptions(Options, frozen=True):
     """What clients do. All other operations are writes."""
@@ -96,6 +99,9 @@ class KeyValue(Workload):
         if self._awaits_first_write:
             return Invocation("write", [key, next(self._next_value)])
         roll = random.random()
+        unread_keys = self._keys_set_aside[self._read_back_count :]
+        if unread_keys and roll < SHARE_OF_OLD_READS * self.options.reads:
+            return Invocation("read", [random.choice(unread_keys), None])
         if roll < self.options.reads:
             return Invocation("read", [key, None])
         value = next(self._next_value)
