@@ -5,7 +5,8 @@ long each thread has run and how long it has waited for a CPU, so the nodes need
 timers are measured.
 
 The time on a CPU tells who is to blame. A run is *saturated* if its own processes use most of the CPU, and one of
-them never gets to rest. Each wait may then be short, while the queues grow without a limit.
+them never gets to rest, or many queue for each core.
+Each wait may then be short, while the queues grow without a limit.
 
 All times are on the clock of the experiment, which passes `slowdown` times slower than real time (see `cpu_probe.py`).
 """
@@ -29,6 +30,9 @@ WINDOW_S = 0.05
 
 RESTLESS_SHARE = 0.9
 """A thread that runs or waits for a CPU for this share of the time does not catch up with its work."""
+
+MAX_LOAD = 2.3
+"""If more threads than this want each core, every message waits for several turns. Five nodes on two cores reach 2."""
 
 OWN_SHARE = 0.75
 """If the run itself uses this share of the CPU, other programs are not to blame for that."""
@@ -206,8 +210,8 @@ class DelayMonitor:
 
         has_backlog = max(wanted_ns.values(), default=0) > RESTLESS_SHARE * one_core_ns
         is_own_load = ran_ns > OWN_SHARE * all_cores_ns or runner_ran_ns > OWN_SHARE * one_core_ns
-        if has_backlog and is_own_load:
-            load = wanted_ns.total() / all_cores_ns
+        load = wanted_ns.total() / all_cores_ns
+        if is_own_load and (has_backlog or load > MAX_LOAD):
             self._saturations.append(Saturation(Stall(start_ns, length_ns), load))
             self._windows.clear()
 

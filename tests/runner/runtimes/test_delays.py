@@ -38,6 +38,12 @@ def test_four_nodes_that_always_want_two_cores_saturate_them_twice_over(watched)
     assert saturation.load == 2
 
 
+@pytest.mark.parametrize(("waited_ms", "is_saturated"), [(5, False), (20, True)])
+def test_many_nodes_saturate_the_cores_by_queueing_for_them_although_each_rests(watched, waited_ms, is_saturated):
+    delay = watched({f"n{number}": (10, waited_ms) for number in range(9)})
+    assert bool(delay.saturations) == is_saturated
+
+
 def test_a_burst_is_no_saturation(watched):
     assert not watched(dict.fromkeys(NODES, (25, 25)), window_count=3).saturations
 
