@@ -48,8 +48,9 @@ async def run(supervisor: Supervisor, folder: Path) -> None:
             start(node, 0)
         while True:
             await trio.sleep(KILL_INTERVAL_S)
-            runtime.kill("n2")
-            runtime.kill("n5")
+            for node in ("n2", "n5"):
+                if node in nodes_up:  # On a busy machine, a node needs more than one interval for its first line.
+                    runtime.kill(node)
 
 
 if __name__ == "__main__":
