@@ -119,8 +119,8 @@ class Fault(FaultTable):
         return match.count if match else None
 
     def advice_for_effect(self) -> str:
-        """Return how to let it affect something next time, in a sentence without a full stop."""
-        return "Let it last longer, or change its target"
+        """Return how to let it affect something next time, in a sentence without a full stop, or "" if unsure."""
+        return ""
 
 
 def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[str]) -> Target | None:

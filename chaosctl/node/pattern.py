@@ -128,6 +128,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
         return 0.0
 
+    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 - for subclasses.
+        """Return a sentence if no node can replace a failed leader by itself, with these options and roles."""
+        return ""
+
     def extra_recovery_s(self) -> float:
         """Return for how many seconds the options that are no durations, such as `tries`, may prolong a recovery."""
         return 0.0
@@ -153,6 +157,10 @@ class Pattern:
     """Computes the default placement from the list of nodes. None: every role runs on every node."""
     dedicated_role: str | None = None
     """If an experiment places this role, the other roles default to the remaining nodes."""
+    optional_roles: tuple[str, ...] = ()
+    """Roles that run only if an experiment places them. Otherwise a node finds no nodes for them in `placement`."""
+    single_node_roles: tuple[str, ...] = ()
+    """Roles of which the pattern can use only one node, so that an experiment may not name a second."""
     colocated_with: Mapping[str, str] = field(default_factory=dict)
     """Maps a role to another role that must run on the same node."""
     roles_on_every_node: tuple[str, ...] = ()
@@ -177,8 +185,13 @@ class Pattern:
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
-    # What diagrams must know.
+    # What reports must know.
 
+    price: Mapping[str, str] = field(default_factory=dict)
+    """The one or two metrics that show what this design costs, each with the words that follow its value.
+
+    Every first screen has them. `{"in-doubt-time": "with rows locked"}` gives "in-doubt-time  2.1 s with rows locked".
+    """
     work_fields: tuple[str, ...] = ("gid",)
     """The fields of messages and events that name a transaction or a task. The ID "g/back" is a part of "g".
 
@@ -259,7 +272,7 @@ class Pattern:
         if self.placement is not None and not dedicated_nodes:
             return self.placement(nodes) | fixed
         other_nodes = [node for node in nodes if node not in dedicated_nodes]
-        return {role: list(other_nodes) for role in self.roles} | fixed
+        return {role: list(other_nodes) for role in self.roles if role not in self.optional_roles} | fixed
 
     def placement_errors(self, nodes: list[str], placement: Placement) -> Iterator[tuple[str, str]]:
         """Yield (role, error message) for each role whose placement cannot work."""
@@ -271,6 +284,8 @@ class Pattern:
 
             if not hosts:
                 yield role, f"No node is left for the role {role}. Add a node."
+            elif role in self.single_node_roles and len(hosts) > 1:
+                yield role, f'{self.name} can use only one {role}, and would ignore {hosts[1]}. Write ["{hosts[0]}"].'
             elif must_be_everywhere and without_role:
                 yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(without_role)}."
             elif without_partner:

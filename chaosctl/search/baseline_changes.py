@@ -98,7 +98,7 @@ def measure_changes(
     results = simulate(SCREENING_SEEDS)
     if is_edited or find_changes(before, from_results("", results), tolerance):
         results += simulate(SEEDS[len(SCREENING_SEEDS) :])
-    named = {*experiment.highlight, *(threshold.metric for threshold in experiment.expect.thresholds)}
+    named = {*experiment.shown_metrics, *(threshold.metric for threshold in experiment.expect.thresholds)}
     return find_changes(before, from_results("", results), tolerance, named)
 
 

@@ -5,6 +5,7 @@ No node knows that moment, so it is derived from the acceptors' events (L. Lampo
 
 from collections import defaultdict
 
+from chaosctl.analysis.history.calls import successful_calls
 from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot
 from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.membership import is_certain_quorum
@@ -32,6 +33,13 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
     for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
         by_value.setdefault(json_key(quorum[0].value), quorum)
     return list(by_value.values())
+
+
+def was_chosen_before(recording: Recording, time_ns: int) -> bool:
+    """Return whether single-decree Paxos had already answered a proposal, so that nothing was left to decide."""
+    if recording.info.workload != SINGLE_DECREE_WORKLOAD:
+        return False
+    return any(call.ended_ns < time_ns for call in successful_calls(recording, "propose"))
 
 
 class Tally:

@@ -13,13 +13,20 @@ from chaosctl.analysis.history.calls import successful_calls
 from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired, Settled
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.phases import ALL, PhaseName
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span, overlapping_spans
+from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import Write
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
-from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.analysis.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Interval,
+    Observed,
+    clip_to_phase,
+    longest_duration,
+)
 from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
 
@@ -59,12 +66,12 @@ class ConvergenceTime:
         unconfirmed = _unconfirmed_lags(observed)
         values = []
         for phase in PHASES:
-            parts = _clip_to_phase(phase, lags, observed)
+            parts = clip_to_phase(phase, lags, observed)
             if not parts:
                 continue
             value = longest_duration(observed, parts, phase=phase)
             longest_s = value.value or 0
-            if any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed)):
+            if any(part.seconds > longest_s for part in clip_to_phase(phase, hidden_lags, observed)):
                 value.mark_as_lower_bound()  # A read may have hidden a longer lag.
             if observed.phases.cut_off_by_repair(unconfirmed, phase):
                 value.mark_as_lower_bound()
@@ -127,20 +134,6 @@ def _hidden_lags(recording: Recording) -> list[Interval]:
         for read in visibility_of(recording).reads
         if read.oldest_hidden
     ]
-
-
-def _clip_to_phase(phase: PhaseName, lags: list[Interval], observed: Observed) -> list[Interval]:
-    """Return the longest part of each lag within a phase; nothing if the run has no such phase."""
-    if phase == ALL:
-        return lags
-    spans = observed.phases.spans(phase)
-    if not spans:
-        return []
-    longest_parts = []
-    for lag in lags:
-        parts = [lag.within(*span) for span in overlapping_spans(spans, (lag.start_ns, lag.end_ns))]
-        longest_parts.append(max(parts, key=lambda part: part.seconds, default=Interval(0, 0)))
-    return longest_parts
 
 
 def _transfer_lags(observed: Observed) -> list[Interval]:

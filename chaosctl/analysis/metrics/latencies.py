@@ -10,6 +10,7 @@ for which the client had to wait counts with that time, as a lower bound. Statis
 - A quicker error, such as a broken connection, is *left out*. It lowers `availability`, and says nothing about latency.
 - An operation that was never sent counts like an error. But chaosctl holds operations back when a node does not
   answer, so they might all have timed out. If they are enough to decide a percentile, it is only a lower bound.
+- If nothing was served during a fault, the only answers are those that waited for its end. They are lower bounds too.
 
 Percentiles are by nearest rank and weighted (see `demand.py`), so each is a time that some client has waited.
 """
@@ -44,7 +45,8 @@ class Percentile(NamedTuple):
 class Latencies:
     """The distribution of one slice. `cut_off` has the waits of the answers that only chaosctl's repair let through."""
 
-    def __init__(self, samples: Sequence[Sample], cut_off: set[Span]) -> None:
+    def __init__(self, samples: Sequence[Sample], cut_off: set[Span], *, was_any_served: bool) -> None:
+        self._was_any_served = was_any_served
         answers: list[Sample] = []
         self._failures: list[Sample] = []
         for sample in samples:
@@ -74,7 +76,7 @@ class Latencies:
         is_censored = latency_ns >= min(gave_up_ns, self._shortest_cut_off_ns)
         return Percentile(
             latency_ns,
-            is_lower_bound=is_censored or may_be_unsent,
+            is_lower_bound=is_censored or may_be_unsent or not self._was_any_served,
             samples=len(answers.sorted_ns) + len(counted),
             counted=list(counted_calls.values()),
             left_out=list(_calls_by_index(left_out).values()),
@@ -87,7 +89,11 @@ def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
     demand = demand_of(recording)
     waits = [_span_of(call) for call in demand.calls if call.is_answered and demand.is_affected(call)]
     cut_off = set(demand.phases.cut_off_by_repair(waits))
-    return {selection: Latencies(samples, cut_off) for selection, samples in demand.by_slice.items()}
+    latencies = {}
+    for selection, samples in demand.by_slice.items():
+        was_any_served = any(sample.is_available(selection) for sample in samples)
+        latencies[selection] = Latencies(samples, cut_off, was_any_served=was_any_served)
+    return latencies
 
 
 def waited_ns(call: Call) -> int:

@@ -30,7 +30,7 @@ from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.history.spans import Span, overlapping_spans
 from chaosctl.support.units import NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
@@ -156,6 +156,20 @@ def longest_duration(
     if is_open or observed.phases.cut_off_by_repair([each.span for each in intervals], phase):
         value.mark_as_lower_bound()
     return value
+
+
+def clip_to_phase(phase: PhaseName, intervals: list[Interval], observed: Observed) -> list[Interval]:
+    """Return the longest part of each interval within a phase; nothing if the run has no such phase."""
+    if phase == ALL:
+        return intervals
+    spans = observed.phases.spans(phase)
+    if not spans:
+        return []
+    longest_parts = []
+    for interval in intervals:
+        parts = [interval.within(*span) for span in overlapping_spans(spans, (interval.start_ns, interval.end_ns))]
+        longest_parts.append(max(parts, key=lambda part: part.seconds, default=Interval(0, 0)))
+    return longest_parts
 
 
 def counts_by_phase(

@@ -29,6 +29,7 @@ from chaosctl.analysis.history.event_types.transactions import (
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import AFTER, BEFORE, FAULTS
 from chaosctl.analysis.history.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
@@ -36,6 +37,7 @@ from chaosctl.analysis.metrics.metric import (
     Direction,
     Interval,
     Observed,
+    clip_to_phase,
     counts_by_phase,
     longest_duration,
 )
@@ -65,16 +67,17 @@ class InDoubtTime:
     decision at 3 s, it was in doubt for 2 s.
 
     - If a participant was still in doubt at the end of the run, the value is a lower bound.
+    - A phase counts only its own part of a wait.
     - `extra.total` is the sum of all these waits.
     """
 
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "node")
     needs = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return the longest time overall and per node; nothing if no transaction was prepared."""
+        """Return the longest time overall, per phase and per node; nothing if no transaction was prepared."""
         all_doubts: list[Interval] = []
         doubts_by_node: defaultdict[str, list[Interval]] = defaultdict(list)
         for transaction in transactions_of(observed.recording).values():
@@ -89,6 +92,9 @@ class InDoubtTime:
             return []
 
         values = [longest_duration(observed, all_doubts, total=_total_seconds(all_doubts))]
+        for phase in (BEFORE, FAULTS, AFTER):
+            if parts := clip_to_phase(phase, all_doubts, observed):
+                values.append(longest_duration(observed, parts, phase=phase))
         for node, doubts in sorted(doubts_by_node.items()):
             values.append(longest_duration(observed, doubts, node=node, total=_total_seconds(doubts)))
         return values

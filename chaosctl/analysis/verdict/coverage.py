@@ -16,8 +16,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import at_time
+from chaosctl.analysis.checks.evidence import at_time, count_text
 from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.choices import was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.runner import (
     CommandFailed,
@@ -219,9 +220,18 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
         elif not had_effect and isinstance(disk := rows[0].fault, Disk) and name in disk_faults:
             yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" had no effect: {MISSED_CALLS[disk.mode]}.')
         elif not had_effect and not _is_excused_from_effect(recording, rows):
-            advice = rows[-1].why or rows[0].fault.advice_for_effect()
-            text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
-            yield CoverageGap(f"no-effect/{name}", text)
+            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" had no effect: {_why_no_effect(recording, rows)}.')
+
+
+def _why_no_effect(recording: Recording, rows: list[FaultRow]) -> str:
+    """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
+    start_ns = next(row.time for row in rows if row.phase == "applied")
+    if was_chosen_before(recording, start_ns):
+        return "it met no open decision, because the value was chosen before it began"
+    if advice := rows[-1].why or rows[0].fault.advice_for_effect():
+        return f"it affected no node and no message. {advice}"
+    sent_count = sum(start_ns <= call.invoked.time <= rows[-1].time for call in calls_of(recording))
+    return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
 
 
 def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:

@@ -92,11 +92,11 @@ def _why_default_rate_is_too_high(recording: Recording) -> str | None:
     if overload := describe_overloads(recording):  # Even one that has ended, because nobody caused it on purpose.
         return f"{overload} {capacity_advice(recording)}"
     if backlog := describe_backlog(recording):
-        return f"{backlog} {_rate_advice(recording)}"
+        return f"{backlog} {rate_advice(recording)}"
     calls = _calm_calls(recording)
     conflicts = len(calls) - len(without_lock_conflicts(recording, calls))
     if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calls)):
-        return f"Without any fault, {conflicts} of {len(calls)} operations got no lock. {_rate_advice(recording)}"
+        return f"Without any fault, {conflicts} of {len(calls)} operations got no lock. {rate_advice(recording)}"
     # If nothing was answered, no rate is low enough, and other gaps say more.
     return why_not_served_when_calm(recording) if any(call.is_answered for call in calls) else None
 
@@ -130,17 +130,17 @@ def why_not_served_when_calm(recording: Recording) -> str | None:
         summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
         late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
         if late_count > MAX_LATE_SHARE * len(calls):
-            return f"{summary} in time. {_rate_advice(recording)}"
+            return f"{summary} in time. {rate_advice(recording)}"
         # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
         if not info.sees_messages and _best_availability(calls) < MIN_AVAILABILITY:
             failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-            return f"{summary} ({error_text(failure)}). Remove the cause. {_rate_advice(recording)}"
+            return f"{summary} ({error_text(failure)}). Remove the cause. {rate_advice(recording)}"
 
     _, first_fault_ns = _calm_spans(recording)[0]
     # Under load, clients run iterations of the user's scenario.
     for iteration in events_of(recording, IterationFailed):
         if iteration.time < first_fault_ns:
-            return f"Under load, the scenario failed without any fault ({iteration.why}). {_rate_advice(recording)}"
+            return f"Under load, the scenario failed without any fault ({iteration.why}). {rate_advice(recording)}"
     return None
 
 
@@ -185,7 +185,7 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
     return fastest_ns
 
 
-def _rate_advice(recording: Recording) -> str:
+def rate_advice(recording: Recording) -> str:
     """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
     info, fastest_ns = recording.info, _fastest_ns(recording)
     if info.is_closed_loop or "stages" in info.load_keys:

@@ -27,7 +27,12 @@ from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.metrics.gaps import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
-from chaosctl.analysis.verdict.overload import describe_overloads, why_not_served_when_calm
+from chaosctl.analysis.verdict.overload import (
+    describe_backlog,
+    describe_overloads,
+    rate_advice,
+    why_not_served_when_calm,
+)
 from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -73,10 +78,18 @@ def why_not_steady(recording: Recording) -> list[str]:
     if hit_startup or worked_on_lossy_network:
         return list(_problems_in_whole_run(recording, first_fault.time))
     problems = list(_problems_in_window(recording, window))
-    overloads = overloads_of(recording)
-    if problems and any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads):
-        return [f"{describe_overloads(recording)} That began before the first fault. {capacity_advice(recording)}"]
+    if problems and (overload := _overload_in(recording, window)):  # A later fault would only meet a longer queue.
+        return [overload]
     return problems
+
+
+def _overload_in(recording: Recording, window: _Window) -> str:
+    """Return a reason with advice if a queue had built up before the first fault, or ""."""
+    if any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads_of(recording)):
+        return f"{describe_overloads(recording)} That began before the first fault. {capacity_advice(recording)}"
+    if backlog := describe_backlog(recording):
+        return f"The load is too high. {backlog} {rate_advice(recording)}"
+    return ""
 
 
 def _startup_end_ns(recording: Recording) -> int:

@@ -562,6 +562,7 @@ SPLIT_BRAIN = Pattern(
         BookOk: "confirms entry {place} to a client: balance {balance}",
         Discarded: "discards its diverging entries",
     },
+    price={"takeover-time": "until a node led again"},
     options=SplitBrainOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

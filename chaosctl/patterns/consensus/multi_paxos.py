@@ -661,6 +661,7 @@ MULTI_PAXOS = Pattern(
     roles=AlwaysAnswering({"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore}),
     workloads=("key-value",),
     checks=("linearizable", "agreement", "promise-kept", "one-value-a-ballot", "election-safety", "log-agreement"),
+    price={"takeover-time": "until a node led again"},
     options=MultiPaxosOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

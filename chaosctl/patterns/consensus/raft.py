@@ -494,6 +494,7 @@ RAFT = Pattern(
         "terms-grow",
         "quorum-backed",
     ),
+    price={"takeover-time": "until a node led again"},
     options=RaftLogOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -356,6 +356,7 @@ BULLY = Pattern(
     summary="Bully election: the running node with the highest number leads",
     roles=AlwaysAnswering({"member": Member, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
+    single_node_roles=("resource",),
     colocated_with={"executor": "member"},
     workloads=("leadership", "fenced-work"),
     checks=(
@@ -366,6 +367,7 @@ BULLY = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    price={"takeover-time": "until a node led again", "messages-per-election": ""},
     options=BullyOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -106,6 +106,10 @@ FAILURE_DETECTOR = Pattern(
     roles=AlwaysAnswering({"monitor": Monitor, "watched": Watched}),
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
+    price={
+        "detect-time": "until every monitor suspected a crashed node",
+        "mistake-rate": "false suspicions of a node by a monitor",
+    },
     options=NfdOptions,
     grace=1.0,  # Seconds after the last fault within which the system must work again.
     broken=Variants("chaosctl.patterns.elections.failure_detector_broken:BROKEN"),

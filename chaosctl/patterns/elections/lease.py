@@ -19,6 +19,7 @@ section 3.1, for leases; M. Burrows, "The Chubby lock service" (2006), section 2
 distributed locking" (2016), for tokens.
 """
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -322,10 +323,19 @@ class LeaseOptions(Options, frozen=True):
         """Return how long a holder may still serve once a partition separates it from the majority: one lease."""
         return self.duration
 
+    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+        """Return why the lease cannot pass to another node, if so."""
+        return "No other node has the role holder." if len(placement["holder"]) == 1 else ""
+
 
 def place_roles(nodes: list[str]) -> Placement:
-    """Return the placement with the resource on the last node and everything else on all others."""
-    return {"grantor": nodes[:-1], "holder": nodes[:-1], "executor": nodes[:-1], "resource": nodes[-1:]}
+    """Return the placement with the resource on the last node and everything else on all others.
+
+    The last node also grants if that makes the number of grantors odd, because two would not survive the loss of one.
+    """
+    others = nodes[:-1]
+    grantors = nodes if len(nodes) % 2 else others
+    return {"grantor": grantors, "holder": others, "executor": others, "resource": nodes[-1:]}
 
 
 LEASE = Pattern(
@@ -334,6 +344,7 @@ LEASE = Pattern(
     roles=AlwaysAnswering({"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource}),
     placement=place_roles,
     dedicated_role="resource",
+    single_node_roles=("resource",),
     colocated_with={"executor": "holder"},
     workloads=("fenced-work",),
     checks=(
@@ -345,6 +356,7 @@ LEASE = Pattern(
         "minority-silent",
         "leader-in-the-end",
     ),
+    price={"takeover-time": "until a node led again"},
     options=LeaseOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -541,6 +541,7 @@ RAFT_ELECTION = Pattern(
     summary="Raft's leader election without a log, with pre-vote and check-quorum",
     roles=AlwaysAnswering({"voter": Voter, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
+    single_node_roles=("resource",),
     colocated_with={"executor": "voter"},
     workloads=("leadership", "fenced-work"),
     checks=(
@@ -559,6 +560,7 @@ RAFT_ELECTION = Pattern(
         RequestVote: "vote for me in term {term}?",
         Vote: "vote {granted}",
     },
+    price={"takeover-time": "until a node led again", "messages-per-election": ""},
     options=RaftOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

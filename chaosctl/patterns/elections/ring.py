@@ -349,6 +349,7 @@ RING = Pattern(
     summary="Ring election: a token collects candidates, and the highest one leads",
     roles=AlwaysAnswering({"ring-member": RingMember, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
+    single_node_roles=("resource",),
     colocated_with={"executor": "ring-member"},
     workloads=("leadership", "fenced-work"),
     checks=(
@@ -359,6 +360,7 @@ RING = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    price={"takeover-time": "until a node led again", "messages-per-election": ""},
     options=RingOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -628,6 +628,7 @@ EVENTUAL = Pattern(
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
     checks=("convergence", "hints-delivered", "discarded-for-good"),
+    price={"convergence-time": "until no read missed a write"},
     options=EventualOptions,
     settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
     broken=Variants("chaosctl.patterns.replication.eventual_broken:BROKEN"),

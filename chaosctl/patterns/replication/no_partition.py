@@ -10,6 +10,7 @@ nodes may crash, and messages always arrive in time. Then the store is lineariza
 has heard the other one since its start. So a copy that restarts alone waits: it cannot know which writes it has missed.
 """
 
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, ClassVar, Literal, cast
 
 from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout
@@ -29,6 +30,10 @@ class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
     suspect: Timeout = 0.3
     """With "fixed": time without a heartbeat until a node is suspected."""
+
+    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 (any backup does)
+        """Return no reason, because this backup promotes itself."""
+        return ""
 
 
 class SuspectingServer(Server):
@@ -99,6 +104,7 @@ NO_PARTITION = Pattern(
     roles=AlwaysAnswering({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
+    price={"takeover-time": "until a node led again", "dual-leader-time": "with two primaries"},
     options=NoPartitionOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -23,6 +23,7 @@ copied yet; the old primary counts them when it returns (event `discarded`). In 
 themselves, which is wrong in a partition.
 """
 
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from chaosctl.node.event import Event
@@ -446,6 +447,12 @@ class PrimaryBackupOptions(Options, frozen=True):
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
 
+    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+        """Return why the backup does not replace a failed primary by itself."""
+        if len(placement["server"]) == 1:
+            return "The primary has no backup."
+        return 'A backup cannot tell a dead primary from a partition, so it waits for the command "promote".'
+
 
 PRIMARY_BACKUP = Pattern(
     name="primary-backup",
@@ -453,6 +460,7 @@ PRIMARY_BACKUP = Pattern(
     roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
+    price={"takeover-time": "until a node led again"},
     options=PrimaryBackupOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

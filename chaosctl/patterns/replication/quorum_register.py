@@ -316,6 +316,7 @@ QUORUM_REGISTER = Pattern(
     workloads=("key-value",),
     checks=("linearizable",),
     tolerates=CRASH_RECOVERY,
+    price={"messages-per-operation": ""},
     options=RegisterOptions,
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,

@@ -43,7 +43,6 @@ from chaosctl.node.pattern import (
     Variants,
 )
 from chaosctl.node.role import LockTimeout, Role, Transaction
-from chaosctl.node.scheduler import Signal
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.transactions import accounts
@@ -56,6 +55,7 @@ from chaosctl.patterns.transactions.accounts import (
     TransferOk,
     holder_of,
 )
+from chaosctl.patterns.transactions.broker import RedeliveringBroker
 from chaosctl.patterns.transactions.events import (
     Aborted,
     Absorbed,
@@ -394,7 +394,7 @@ class StoredMessage(msgspec.Struct):
     failures: int = 0
 
 
-class Broker(Role["MessageTransactionOptions"]):
+class Broker(RedeliveringBroker["MessageTransactionOptions"]):
     """Saves half messages, finds out their outcome, and delivers them.
 
     After `tries` deliveries that a consumer has failed, a message becomes a dead letter, which is kept until an
@@ -409,7 +409,7 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def start(self) -> None:
         """Continue with every message on disk."""
-        self.signs_of_life: dict[str, Signal] = {}  # By node. Its next message sets the signal.
+        await super().start()
         for stored in self.store.scan("message/", StoredMessage).values():
             if stored.is_half:
                 self.spawn(self.check_until_decided, stored.gid)
@@ -493,25 +493,6 @@ class Broker(Role["MessageTransactionOptions"]):
                 await self.send(self.consumer_of(payload), Deliver(payload=payload, failures=failures))
             is_repeated = True
             sign_of_life = await self.wait_for_next_try(backoff, self.consumer_of(stored.payloads[0]), sign_of_life)
-
-    async def wait_for_next_try(self, backoff: Backoff, node: str, sign_of_life: Signal | None) -> Signal | None:
-        """Back off. Return the signal that tells the next call whether the node was heard during this wait.
-
-        A node that was silent for a whole wait is away, and not overloaded. So its next message ends the backoff.
-        """
-        wait = backoff.next_wait()
-        if sign_of_life is not None and not sign_of_life.is_set():
-            with self.timeout(wait):
-                await sign_of_life.wait()
-            return sign_of_life
-        sign_of_life = self.signs_of_life.setdefault(node, self.signal()) if wait > self.options.retry else None
-        await self.sleep(wait)
-        return sign_of_life
-
-    def hear(self, node: str) -> None:
-        """Note that a message of this node has arrived."""
-        if sign_of_life := self.signs_of_life.pop(node, None):
-            sign_of_life.set()
 
     def consumer_of(self, payload: Payload) -> str:
         """Return the node that consumes this part."""
@@ -645,8 +626,14 @@ MESSAGE_TRANSACTION = Pattern(
         End: "the producer tells the broker: {outcome}",
         Deliver: "the broker delivers the message",
     },
+    price={
+        "convergence-time": "with a transfer half done, until it was delivered",
+        "fractured-reads": "of the audits saw half a transfer",
+    },
     options=MessageTransactionOptions,
     placement=place_roles,
+    dedicated_role="broker",
+    single_node_roles=("broker",),
     grace=2.0,
     broken=Variants("chaosctl.patterns.transactions.message_transaction_broken:BROKEN"),
     states={

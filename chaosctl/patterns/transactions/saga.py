@@ -368,6 +368,10 @@ SAGA = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    price={
+        "convergence-time": "with a transfer half done, between its steps",
+        "fractured-reads": "of the audits saw half a transfer",
+    },
     options=SagaOptions,
     placement=place_roles,
     grace=1.5,

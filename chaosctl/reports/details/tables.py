@@ -164,7 +164,12 @@ def _main_metrics(run: StoredRun) -> list[str]:
     by_importance = ["availability"]
     if run.verdict is not None:
         by_importance += [threshold.metric for threshold in run.verdict.thresholds]
-    by_importance += [*run.experiment.highlight, *DEFAULT_METRICS, *_metrics_in_registry_order(metrics)]
+    by_importance += [
+        *run.recording.info.price,
+        *run.experiment.highlight,
+        *DEFAULT_METRICS,
+        *_metrics_in_registry_order(metrics),
+    ]
 
     available = [name for name in dict.fromkeys(by_importance) if name in metrics]
     return available[:MAX_METRICS]

@@ -36,13 +36,21 @@ def key_steps_of(recording: Recording, scene: Scene) -> Iterator[Step]:
 def _told_actions(info: RunInfo, scene: Scene) -> set[Action]:
     """Return the actions with an explanation, but of only one transaction, because two would read as one.
 
-    It is the transaction that the evidence cites or a fault aimed at, or else the first one that lost a message.
+    It is the transaction that the evidence cites or a fault aimed at, or else one that a fault has touched, or else
+    one that succeeded. A refusal that happened by chance would hide how the protocol works.
     """
     actions = [entry for entry in scene.entries if isinstance(entry, Action) and entry in scene.actions]
     explained = [action for action in actions if _explanation(info, action)]
     transactions = {action.thread for action in explained if work_id(info, action.fields)}
-    lost = [action for action in explained if isinstance(action, Sent) and action.lost_because]
-    for candidate in (*scene.cited, *scene.aimed_at, *lost, *scene.milestone_events, *explained):
+    messages = [action for action in explained if isinstance(action, Sent)]
+    lost = [message for message in messages if message.lost_because]
+    touched = [message for message in messages if message.faults]
+
+    others = [*scene.milestone_events, *explained]
+    refused = {thread for thread, call in scene.calls.items() if call.outcome == "fail" and call.is_answered}
+    if not info.is_scripted:  # A script means each of its operations.
+        others.sort(key=lambda action: action.thread in refused)
+    for candidate in (*scene.cited, *scene.aimed_at, *lost, *touched, *others):
         if candidate.thread in transactions:
             return {action for action in explained if action.thread in (None, candidate.thread)}
     return set(explained)

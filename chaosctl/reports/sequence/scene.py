@@ -474,7 +474,7 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     shown = {name for name, count in counts.items() if count > len(recording.info.nodes)}
     if victim is None:
         shown &= set().union(*(requests[call.invoked.index] for call in served))
-    normal = most_telling(early, set())
+    normal = most_telling([call for call in early if call.outcome == "ok"] or early, set())
     is_needed = any(requests[call.invoked.index] - shown for call in normal) or not (scene.faults or says_enough)
     if not is_needed:
         return [*served, *unserved[:1]]

@@ -1,6 +1,6 @@
 """The sentences of a summary, in three lists. None of them is printable yet.
 
-- *Reasons* explain a verdict other than an expected pass.
+- *Reasons* explain a verdict other than an expected pass, and an outage that follows from the design.
 - *Doubts* name what can make the result untrue, such as a busy machine. The first screen has them too.
 - *Remarks* are only for the full report.
 """
@@ -22,6 +22,7 @@ from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
+from chaosctl.reports.summary.design import faults_after_the_decision, why_no_takeover
 from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
@@ -51,6 +52,7 @@ def reasons_of(run: StoredRun) -> Iterator[str]:
         yield from _why_failed(run, verdict, list(failed))
     elif verdict.verdict == "unknown":
         yield from _why_unknown(verdict)
+    yield from why_no_takeover(run)
     yield from likely_causes(run)
 
 
@@ -66,6 +68,7 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if not (verdict.verdict == "unknown" and info.short_timeouts and info.timeout_advice):
         yield info.timeout_warning
     if verdict.verdict == "pass":
+        yield from faults_after_the_decision(recording)
         yield from single_points_of_failure(recording)
         yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
         for step in events_of(recording, StepRepeated):

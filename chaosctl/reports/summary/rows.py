@@ -6,8 +6,8 @@
 
 A row has one value, and at most one remark. A threshold is the remark on the value that it limits.
 
-After the availability comes a row for each threshold and each metric in `highlight`. The last rows show what
-availability and downtime would hide: slow answers, the busiest node, and the load.
+After the availability comes a row for each threshold, for the price of a pattern, and for each metric in `highlight`.
+The last rows show what availability and downtime would hide: slow answers, the busiest node, and the load.
 """
 
 from collections.abc import Iterator
@@ -43,6 +43,9 @@ MAX_REGIONS = 6
 
 LATENCY_RISE = 2
 """Latency rose if it is this many times as high during faults as without them."""
+
+MIN_SERVED_SHARE = 0.5
+"""If no more operations were served, even their median latency is that of failures, and the screen leaves it out."""
 
 
 class Row(NamedTuple):
@@ -87,7 +90,8 @@ def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
 def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> Row:
     """Return the row of a value. Its remark is its threshold, else what limits its meaning, and else `note`."""
     number = number_text(run, name, measured) or "not measured"
-    value = printable(join_nonempty(" ", number, time_share_words(run, name), _scope(run, measured)))
+    words = run.recording.info.price.get(name, "") if measured.value is not None else ""
+    value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
         limits = format_bounds(measured.min, measured.max, unit_of(run, name))
         return Row(printable(name), value, f"threshold: {limits}", measured.result)
@@ -180,14 +184,24 @@ def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -
 
 
 def _highlights(run: StoredRun) -> Iterator[Row]:
-    """Yield the metrics of `highlight` that no other row has."""
-    in_answers = ["availability", "downtime", "lost-writes"]
+    """Yield the price of the pattern and the metrics of `highlight`, unless another row has them."""
+    in_answers = ["availability", "downtime", "lost-writes", "stale-reads"]
     if not run.recording.info.has_clients:
         in_answers = ["takeover-time", "dual-leader-time"]
-    for name in dict.fromkeys(run.experiment.highlight):
+    for name in dict.fromkeys([*run.recording.info.price, *run.experiment.highlight]):
         measured = overall_value(run, name)
         if measured and name not in in_answers and not threshold_on(run, name):
             yield row_of(run, name, measured)
+            yield from _unchanged_by_faults(run, name, measured)
+
+
+def _unchanged_by_faults(run: StoredRun, name: str, overall: MeasuredValue) -> Iterator[Row]:
+    """Yield a row if a price is the usual one. XA blocks only if the crash falls into a window of milliseconds."""
+    if name not in run.recording.info.price or unit_of(run, name) != "s" or not overall_value(run, name, "faults"):
+        return
+    before = overall_value(run, name, "before")
+    if before and before.value and overall.value and overall.value < LATENCY_RISE * before.value:
+        yield Row(printable(name), "much as before the faults, which held up none in this run")
 
 
 def _stable_latency(run: StoredRun) -> Iterator[Row]:
@@ -203,6 +217,9 @@ def _stable_latency(run: StoredRun) -> Iterator[Row]:
 
 def _risen_latency(run: StoredRun) -> Iterator[Row]:
     """Yield the lowest percentile of latency that rose during faults."""
+    availability = overall_value(run, "availability", "faults")
+    if availability and (availability.value or 0) <= MIN_SERVED_SHARE:
+        return
     names = ["latency-p50", "latency-p95", "latency-p99"]
     downtime = overall_value(run, "downtime")
     if downtime and downtime.value:  # The outage already explains a rise of the higher ones.

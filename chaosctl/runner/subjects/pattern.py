@@ -17,7 +17,8 @@ from chaosctl.node.event import Event
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, server_of
+from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, server_of
+from chaosctl.node.role import Role
 from chaosctl.node.variables import records_variables
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
@@ -120,12 +121,13 @@ class PatternSubject(Subject):
         operations = [name for kind in self.pattern.workloads for name in load_workload(kind).operations]
         requests = {name.replace("-", "_") for name in operations}
         client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}
-        return [
-            name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in client_types
-        ]
+        # Nor does any node exchange messages with an optional role that runs nowhere.
+        absent_roles = tuple(role for name, role in self.pattern.roles.items() if name not in self.placement)
+        left_out = client_types.union(vocabulary.message_types(absent_roles))
+        return [name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in left_out]
 
     def steps(self) -> dict[str, list[str]]:
-        roles = self.pattern.role_classes(self.experiment.system.broken)
+        roles = self._placed_roles()
         return {
             "messages": self.message_types(),
             "events": list(vocabulary.event_names(tuple(roles.values()))),
@@ -215,42 +217,67 @@ class PatternSubject(Subject):
         return self.pattern.leader_event, self.pattern.stepped_down_event
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
-        pattern = self.pattern
-        options = pattern.options(**self.timeouts.node_options)
-        role_classes = pattern.role_classes(self.experiment.system.broken)
-        roles = tuple(role_classes.values())
-        shown = {
-            node for name, role in role_classes.items() if records_variables(role) for node in self.placement[name]
-        }
-        members = self.voters()
-        election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
-        # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
-        can_exclude = (election_quorum or 0) + (quorum or 0) > len(members)
-        events = vocabulary.classes_by_name(roles, Event)
-        key_steps = {} if self.experiment.system.broken else pattern.key_steps
-        return replace(
+        options = self.pattern.options(**self.timeouts.node_options)
+        info = replace(
             info,
             pattern=self._name,
             options=asdict(options),
-            members=members,
-            quorum=quorum,
-            election_quorum=election_quorum,
-            ignores_quorum=quorum is not None and not (options.uses_quorum() and can_exclude),
-            election_messages=pattern.election_messages,
-            message_captions=vocabulary.captions(roles, Message),
-            event_captions=vocabulary.captions(roles, Event),
-            event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
-            nodes_with_variables=tuple(node for node in self.nodes if node in shown),
-            milestones=tuple(name for name, event in events.items() if event.is_milestone),
-            key_messages={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Message)},
-            key_events={tag_of(step): text for step, text in key_steps.items() if issubclass(step, Event)},
-            work_fields=pattern.work_fields,
-            records_causes=True,
-            periodic_messages=vocabulary.periodic_types(roles),
-            states=dict(pattern.states),
+            members=self.voters(),
+            price=dict(self.pattern.price),
+            why_no_takeover=options.why_no_takeover(self.placement),
             lingers=options.minority_serving_s(),
             settle_needed_ns=to_ns(self.default_settle_s(workload)),
             recovery=self._recovery_s,
             always_answers=self.always_answers,
             sees_disks=not self.databases,
+            records_causes=True,
         )
+        return self._with_vocabulary(self._with_quorums(info, options))
+
+    def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
+        if self.pattern.quorum is None:
+            return info
+        election_quorum, quorum = options.quorums(self.pattern.quorum(len(info.members)))
+        # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
+        can_exclude = options.uses_quorum() and election_quorum + quorum > len(info.members)
+        return replace(info, quorum=quorum, election_quorum=election_quorum, ignores_quorum=not can_exclude)
+
+    def _with_vocabulary(self, info: RunInfo) -> RunInfo:
+        """Add what checks and diagrams must know about the pattern's messages, events and variables."""
+        pattern = self.pattern
+        role_classes = self._placed_roles()
+        roles = tuple(role_classes.values())
+        events = vocabulary.classes_by_name(roles, Event)
+
+        with_variables: set[str] = set()
+        for name, role in role_classes.items():
+            if records_variables(role):
+                with_variables.update(self.placement[name])
+
+        key_messages, key_events = {}, {}
+        if not self.experiment.system.broken:
+            for step, text in pattern.key_steps.items():
+                if issubclass(step, Message):
+                    key_messages[tag_of(step)] = text
+                else:
+                    key_events[tag_of(step)] = text
+
+        return replace(
+            info,
+            election_messages=pattern.election_messages,
+            message_captions=vocabulary.captions(roles, Message),
+            event_captions=vocabulary.captions(roles, Event),
+            event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
+            nodes_with_variables=tuple(node for node in self.nodes if node in with_variables),
+            milestones=tuple(name for name, event in events.items() if event.is_milestone),
+            key_messages=key_messages,
+            key_events=key_events,
+            work_fields=pattern.work_fields,
+            periodic_messages=vocabulary.periodic_types(roles),
+            states=dict(pattern.states),
+        )
+
+    def _placed_roles(self) -> dict[str, type[Role]]:
+        """Return the class of each role, without the optional ones that run nowhere."""
+        roles = self.pattern.role_classes(self.experiment.system.broken)
+        return {name: role for name, role in roles.items() if name in self.placement}

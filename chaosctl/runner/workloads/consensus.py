@@ -22,8 +22,9 @@ An operation without an argument, such as `work`, is chosen and sent by the defa
 
 from itertools import count
 from random import Random
-from typing import Any
+from typing import Any, ClassVar
 
+from chaosctl.node.pattern import Duration
 from chaosctl.runner.workloads.workload import Body, Invocation, Options, Outcome, Workload, require_int
 
 
@@ -34,6 +35,17 @@ class FinalReadOptions(Options, frozen=True):
         return {"learn": 0, "audit": 0}
 
 
+class ConsensusOptions(FinalReadOptions, frozen=True):
+    """When the one decision is asked for."""
+
+    starts_with_first_fault: ClassVar[bool] = True
+
+    start: Duration = 0.0
+    """When clients begin to propose. If all faults have fixed times, the default is that of the first, which then meets
+    an open decision. With "0s", a later fault shows whether the chosen value survives.
+    """
+
+
 class Consensus(Workload):
     """Clients `propose` different values and learn which one is chosen. At the end, they ask every learner.
 
@@ -41,7 +53,8 @@ class Consensus(Workload):
     returns the value that the node has learned, or null.
     """
 
-    Options = FinalReadOptions
+    Options = ConsensusOptions
+    options: ConsensusOptions
     operations = ("propose", "learn")
     idempotent = frozenset({"learn"})
     verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
@@ -49,6 +62,9 @@ class Consensus(Workload):
     def __post_init__(self) -> None:
         self._learners = self.placement.get("learner", self.nodes)
         self._next_value = count(1)
+
+    def start_s(self) -> float:
+        return self.options.start
 
     def next(self, client: int, random: Random) -> Invocation | None:
         return Invocation("propose", next(self._next_value))

@@ -64,6 +64,8 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     """Those of them that describe the system, so that a file may set them only for nodes without such an option."""
     needed_handlers: ClassVar[dict[str, str]] = {}
     """By option: the handler that a pattern must have, if a file turns that option on."""
+    starts_with_first_fault: ClassVar[bool] = False
+    """Whether there is an option `start`, whose default is the time of the first fault."""
     exclusive_shares: ClassVar[tuple[str, ...]] = ()
     """Names of shares that divide the same operations among them."""
 
@@ -262,6 +264,10 @@ class Workload:
 
     settle: ClassVar[float] = 0.0
     """Default idle time before the final reads, in seconds."""
+
+    def start_s(self) -> float:
+        """Return the run time before which clients send nothing."""
+        return 0.0
 
     def kind_of(self, invocation: Invocation) -> str:
         """Return the kind of an operation. A system has recovered from a fault only when each kind works again."""

@@ -95,7 +95,7 @@ def _summarize(comparison: Comparison, named_metrics: Sequence[str], *, is_rated
         "window_s": window_ns / NS_PER_S,
         "columns": [_summarize_column(column, window_ns) for column in comparison.columns],
         "metrics": _compare_metrics(comparison.columns, is_rated=is_rated),
-        "highlight": sorted({name for column in comparison.columns for name in column.experiment.highlight}),
+        "highlight": sorted({name for column in comparison.columns for name in column.experiment.shown_metrics}),
         "named_metrics": list(dict.fromkeys(named_metrics)),
         "differences": [],
         "seeds_needed": 0,

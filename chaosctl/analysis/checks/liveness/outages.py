@@ -32,7 +32,7 @@ from chaosctl.analysis.verdict.advice import (
 )
 from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, untested
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_SHOWN_OPERATIONS = 6
 
@@ -67,8 +67,12 @@ def find_outage(recording: Recording) -> CheckResult | None:
         or _overload_advice(recording)
     ):
         return untested(f"{why} {advice}", *evidence)
+
+    # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
+    may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < to_ns(recording.info.recovery)
+    with_advice = f"{why} {longer_recovery_advice(outage.timeout_ns)}" if may_need_longer else why
     if not worst.is_required:
-        return untested(f"{why} {longer_recovery_advice(outage.timeout_ns)}", *evidence)
+        return untested(with_advice, *evidence)
     if _always_timed_out(recording, worst):
         return as_suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
     if _may_have_lost_each_attempt(recording, outage, worst):
@@ -76,7 +80,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
         return as_suspected(untested(why, *evidence), advice)
 
     return overdue(
-        f"{why} {longer_recovery_advice(outage.timeout_ns)}" if worst.symptom in ("fails", "unsettled") else why,
+        with_advice if worst.symptom in ("fails", "unsettled") else why,
         *evidence,
         since_ns=outage.since_ns,
         until_ns=outage.until_ns,

@@ -57,7 +57,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
-    harm = Harm("transaction half done")
+    harm = Harm("transaction left half done")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())

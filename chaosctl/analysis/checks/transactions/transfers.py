@@ -33,7 +33,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_sever
 class EventualAtomicity:
     """At the end, each transfer from before the grace period is complete, or its money is back."""
 
-    harm = Harm("transaction half done")
+    harm = Harm("transaction left half done")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())

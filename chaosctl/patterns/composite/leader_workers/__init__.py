@@ -50,6 +50,7 @@ LEADER_WORKERS = Pattern(
         Assign: "the leader assigns a task to a worker",
         Done: "the worker reports task {held.task} done",
     },
+    price={"takeover-time": "until a node led again", "tasks-repeated": "of tasks that had run before"},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",

@@ -9,14 +9,14 @@ A *supervisor* is a node that leads or stands by to take over. A majority of the
 hot standby gets every change of the table at once, and a cold one gets the whole table from time to time.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated, ClassVar, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import REQUEST_TIMEOUT_S, Duration, Interval, Mode, RequestTimeout, Retry
+from chaosctl.node.pattern import REQUEST_TIMEOUT_S, Duration, Interval, Mode, RequestTimeout, Retry, majority
 from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
@@ -420,7 +420,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """With "cold": time between copies."""
     start_cost: Duration = 0.2
     """With "cold": how long the standby needs to start before it can take over."""
-    work: Duration = 0.01
+    work: Duration = 0.002
     """How long a worker needs for a task."""
     assign_cost: Duration = 0.0
     """How long the leader needs to assign up to `batch` tasks."""
@@ -437,3 +437,14 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     def copy_timeout(self) -> float:
         """How long a supervisor waits for the answer to a message with the whole table, in seconds."""
         return 2 * self.suspect
+
+    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+        """Return why no standby can replace a failed leader by itself, if so."""
+        supervisors, arbiters = placement["supervisor"], placement["arbiter"]
+        if self.standby == "none" or len(supervisors) == 1:
+            return "The leader has no standby."
+        if len(set(arbiters) - {supervisors[0]}) < majority(len(arbiters)):
+            return "A standby cannot tell a dead leader from a partition, so it needs a third node as a witness."
+        if self.switch == "manual":
+            return 'This standby waits for an operator\'s command "promote".'
+        return ""

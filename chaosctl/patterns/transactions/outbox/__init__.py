@@ -14,20 +14,22 @@ D. Pritchett, "BASE: an ACID alternative" (2008), sections "A local message queu
 lost, late, doubled or out of order, and a node comes back from a crash with what it synced. A transfer is complete in
 the end, whatever happens. Reconciliation finds and repairs what a disk or a person has lost nevertheless.
 
-Start with resource_manager.py, which has the three transactions and the relay.
+Start with resource_manager.py, which has the three transactions and the relay. The relay sends to the receiver
+directly, unless an experiment gives a node the role `broker` (broker.py).
 """
 
 from chaosctl.node.challenge import Challenge
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
-from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions, StepRefused
+from chaosctl.patterns.transactions.outbox.broker import Broker
+from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions, Publish, Push, StepRefused
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 OUTBOX = Pattern(
     name="outbox",
     summary="A local message table: the transfer and its message are saved in one local transaction",
-    roles=AlwaysAnswering({"resource-manager": ResourceManager}),
+    roles=AlwaysAnswering({"resource-manager": ResourceManager, "broker": Broker}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",
@@ -46,12 +48,22 @@ OUTBOX = Pattern(
         MessageStored: "writes a message into its message table",
         BranchCommitted: "commits its local transaction",
         Deliver: "send the message from the table",
+        Publish: "publish the message from the table",
+        Push: "the broker delivers the message",
         Absorbed: "finds it in its inbox, and ignores the duplicate",
         StepRefused: "refuses its step, so the earlier ones are undone",
         Compensated: "has compensated its step",
         Delivered: "confirmed: the sender can stop sending it",
     },
+    price={
+        "convergence-time": "with a transfer half done, until it was relayed",
+        "fractured-reads": "of the audits saw half a transfer",
+    },
     options=OutboxOptions,
+    optional_roles=("broker",),
+    single_node_roles=("broker",),
+    dedicated_role="broker",
+    serving_role="resource-manager",
     database_role="resource-manager",
     grace=2.0,
     broken=Variants("chaosctl.patterns.transactions.outbox.broken:BROKEN"),

@@ -2,7 +2,7 @@
 
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.transactions.events import MessageDone
-from chaosctl.patterns.transactions.outbox.protocol import Deliver, OutboxMessage
+from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 
@@ -13,7 +13,7 @@ class SendsBeforeCommit(ResourceManager):
 
     async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
         """Send the message at once, instead of saving it in the transaction."""
-        await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
+        await self.hand_over(message)
 
 
 class IgnoresInbox(ResourceManager):
@@ -35,7 +35,7 @@ class MarksFirst(ResourceManager):
         async with self.database.transaction("mark") as transaction:
             await transaction.delete(f"outbox/{message.gid}")
             self.emit(MessageDone(message=message.gid), durable=True)
-        await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
+        await self.hand_over(message)
 
 
 class KeepsTheMoney(ResourceManager):

@@ -114,6 +114,19 @@ class Receipt(msgspec.Struct):
         return self.outcome == StepOutcome.CREDITED and self.effects != message.steps[0]
 
 
+class QueuedMessage(msgspec.Struct):
+    """A message on the disk of the broker."""
+
+    sender: str
+    receiver: str
+    message: OutboxMessage
+
+    @property
+    def name(self) -> str:
+        """All messages of one order have the same delivery name, so this one includes the receiver."""
+        return f"{self.message.delivery_name()}/to-{self.receiver}"
+
+
 # Messages between nodes.
 
 
@@ -168,6 +181,54 @@ class Correct(Message):
 
     gid: str
     effects: Effects
+
+
+# Messages to and from the role `broker`, which replace `Deliver` and `Delivered`.
+
+
+class Publish(Message):
+    """A message from the outbox, for the broker. It is repeated until it is confirmed."""
+
+    message: OutboxMessage = msgspec.field(name="note")
+
+    caption = "publish"
+
+
+class Published(Message):
+    """The message is on the broker's disk."""
+
+    gid: str
+
+
+class Push(Message):
+    """A message from the broker, for its receiver. It is repeated until it is consumed."""
+
+    gid: str
+    queued: QueuedMessage
+
+    caption = "push"
+
+
+class Consumed(Message):
+    """The queued message with this name is processed, and in the inbox on disk."""
+
+    name: str
+
+    caption = "consumed"
+
+
+class ListQueue(Message):
+    """Reconciliation: ask the broker which messages of this node it still has."""
+
+    is_periodic = True
+
+
+class ListQueueOk(Message):
+    """The messages of the asking node that are not consumed yet."""
+
+    gids: list[str]
+
+    is_periodic = True
 
 
 # Events, beside those that all transactions report (events.py).
@@ -245,7 +306,7 @@ class OutboxOptions(AccountOptions, frozen=True):
     only_in: ClassVar = {**AccountOptions.only_in, "broker_sync": Mode("broker", "redis")}
 
     broker: BrokerKind = "embedded"
-    """"embedded" sends messages directly. "redis" sends them through a real server."""
+    """"embedded" sends messages directly, or through the role `broker` if a node has it. "redis" is a real server."""
     broker_sync: BrokerSync = "default"
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
     confirms them ("always").

@@ -33,6 +33,8 @@ from chaosctl.patterns.transactions.outbox.protocol import (
     Delivered,
     Discrepancy,
     DiscrepancyKind,
+    ListQueue,
+    ListQueueOk,
     OutboxMessage,
     OutboxOptions,
     Receipt,
@@ -128,18 +130,21 @@ class Reconciler:
         """Compare with one node.
 
         Both nodes keep working meanwhile, so the order of the reads matters. The sent messages are read before the
-        peer's inbox. Otherwise a message that was delivered between the two reads would look lost.
+        peer's inbox. Otherwise a message that was delivered between the two reads would look lost. For the same
+        reason, the broker's queue is read between the two: the reads follow the way of a message.
 
         For the opposite case, a receipt without a message, the tables here are read again after the inbox. A message is
         saved before it is sent, so the message of every receipt must be here by then.
         """
         parked = await self.parked_for(ledger.peer)
         await self.read_sent(ledger)
+        queued = await self.read_queue()
         await self.read_receipts(ledger)
 
         await self.settle_parked(parked, ledger.receipts.rows)
         for message in ledger.unmatched_messages():
-            await self.check_receipt(ledger, message)
+            if message.gid not in queued:
+                await self.check_receipt(ledger, message)
         for gid in await self.receipts_without_message(ledger):
             await self.restore_lost_message(gid, ledger.receipts.rows[gid])
         ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
@@ -158,6 +163,14 @@ class Reconciler:
             changes = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
         rows = {gid: row for gid, row in changes.rows.items() if row.receiver(self.holders) == ledger.peer}
         ledger.unmatched |= ledger.sent.update(replace(changes, rows=rows))
+
+    async def read_queue(self) -> set[str]:
+        """Return the gids that the role `broker` has yet to deliver; raises RpcError if it does not answer."""
+        brokers = self.role.placement["broker"]
+        if not brokers:
+            return set()
+        answer = await self.role.rpc(brokers[0], ListQueue(), self.options.reconcile_timeout, ListQueueOk)
+        return set(answer.gids)
 
     async def read_receipts(self, ledger: Ledger) -> None:
         """Update the ledger from the inbox of its peer; raises RpcError if the peer does not answer."""
@@ -219,7 +232,7 @@ class Reconciler:
 
         A message counts as sent once a broker has confirmed it, and the receiver may get it later. So the first call
         notes when the receipt was found missing, and the message counts as lost `transit_timeout` after that.
-        Without a real broker, only the receiver confirms a message, so a missing receipt is lost for certain.
+        Without a real broker, `read_queue` has told what is on its way, so any other message is lost for certain.
         """
         if self.options.broker == "embedded":
             return False

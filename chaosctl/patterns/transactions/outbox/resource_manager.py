@@ -1,4 +1,4 @@
-"""The only role of the pattern `outbox`: every node sends, relays and receives messages.
+"""The main role of the pattern `outbox`: each of its nodes sends, relays and receives messages.
 
 A transfer from an account on n1 to an account on n2 takes three local transactions:
 
@@ -42,6 +42,7 @@ from chaosctl.patterns.transactions.events import (
 from chaosctl.patterns.transactions.outbox.damage import damage_row
 from chaosctl.patterns.transactions.outbox.protocol import (
     Answer,
+    Consumed,
     Correct,
     Deliver,
     Delivered,
@@ -50,6 +51,9 @@ from chaosctl.patterns.transactions.outbox.protocol import (
     OutboxMessage,
     OutboxOptions,
     Parked,
+    Publish,
+    Published,
+    Push,
     Receipt,
     Statement,
     StatementOk,
@@ -193,19 +197,27 @@ class ResourceManager(Role[OutboxOptions]):
         await self.publish(message)
 
     async def publish(self, message: OutboxMessage) -> None:
-        """Send a message to its receiver, or to the broker. What a broker confirms counts as sent."""
-        target = message.receiver(self.holders)
+        """Send a message once. What a real broker confirms counts as sent."""
         try:
-            # All messages of one order have the same delivery name, and a broker may drop a name that it has seen. So
-            # the name for the broker includes the receiver.
-            is_acknowledged = await self.broker.publish(
-                target, Deliver(message=message), f"{target}/{message.delivery_name()}"
-            )
+            is_acknowledged = await self.hand_over(message)
         except RpcError:
             return  # The broker may have it or not: send it again.
         if is_acknowledged:
-            self.emit(MessageAcknowledged(message=message.delivery_name(), consumer=target))
+            self.emit(MessageAcknowledged(message=message.delivery_name(), consumer=message.receiver(self.holders)))
             await self.mark_as_sent(message.gid)
+
+    async def hand_over(self, message: OutboxMessage) -> bool:
+        """Send a message to its receiver or to a broker, and return whether it is confirmed already.
+
+        Only a real broker confirms at once, or raises RpcError. A node answers with `Delivered` or `Published`.
+        """
+        if brokers := self.placement["broker"]:
+            await self.send(brokers[0], Publish(message=message))
+            return False
+        # All messages of one order have the same delivery name, and a broker may drop a name that it has seen. So the
+        # name for the broker includes the receiver.
+        target = message.receiver(self.holders)
+        return await self.broker.publish(target, Deliver(message=message), f"{target}/{message.delivery_name()}")
 
     async def count_try(self, message: OutboxMessage) -> bool:
         """Count an attempt that was not confirmed, and return whether to send the message again.
@@ -233,10 +245,15 @@ class ResourceManager(Role[OutboxOptions]):
         if await self.try_to_consume(deliver):
             await self.reply(deliver, Delivered(gid=deliver.message.gid))
 
-    async def try_to_consume(self, deliver: Deliver) -> bool:
+    async def on_push(self, push: Push) -> None:
+        """Process a message that came through the role `broker`, and confirm it."""
+        if await self.try_to_consume(Deliver(message=push.queued.message), push.queued.sender):
+            await self.reply(push, Consumed(name=push.queued.name))
+
+    async def try_to_consume(self, deliver: Deliver, sender: str = "") -> bool:
         """Process a message once. Return True, to confirm it, only when this is on disk."""
         try:
-            await self.consume(deliver.message, deliver.src)
+            await self.consume(deliver.message, sender or deliver.src)
         except (LockTimeout, RpcError):
             return False  # Not confirmed: it will come again.
         return True
@@ -283,6 +300,10 @@ class ResourceManager(Role[OutboxOptions]):
     async def on_delivered(self, delivered: Delivered) -> None:
         """Mark a message as sent. If a crash forgets this, the message is sent again."""
         await self.mark_as_sent(delivered.gid)
+
+    async def on_published(self, published: Published) -> None:
+        """Mark a message as sent, because the broker now answers for it."""
+        await self.mark_as_sent(published.gid)
 
     async def mark_as_sent(self, gid: str) -> None:
         """Move a message from the outbox to the sent messages.

@@ -1,0 +1,56 @@
+"""Explains the numbers that follow from a pattern's design, and that would mislead without a reason.
+
+No node took over from n1. This standby waits for an operator's command "promote".
+"partition" met no open decision: the value was chosen before, and nodes answer with it from memory.
+"""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.history.choices import was_chosen_before
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.support.text import abbreviate
+
+
+def why_no_takeover(run: StoredRun) -> Iterator[str]:
+    """Yield a sentence if the system was down because no node could replace its leader."""
+    downtime = overall_value(run, "downtime")
+    if downtime is None or not downtime.value:
+        return
+    info = run.recording.info
+    for fault in Phases.of(run.recording).faults:
+        leader = _unreplaced_leader(run.recording, fault)
+        if leader and (reason := info.why_no_takeover or _why_no_election(info, leader)):
+            yield f"No node took over from {leader}. {reason}"
+            return
+
+
+def faults_after_the_decision(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if single-decree Paxos could answer from memory during a fault, which flatters availability."""
+    if recording.info.is_scripted:
+        return
+    late = [fault for fault in Phases.of(recording).faults if was_chosen_before(recording, fault.start_ns)]
+    if late:
+        names = abbreviate(list(dict.fromkeys(f'"{fault.row.name}"' for fault in late)))
+        yield f"{names} met no open decision: the value was chosen before, and nodes answer with it from memory."
+
+
+def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
+    """Return the leader that this fault has crashed or cut off, if no other node led before its end."""
+    terms = [term for term in terms_of(recording) if term.start_ns < fault.end_ns and fault.start_ns <= term.end_ns]
+    leaders = {term.node for term in terms}
+    if len(leaders) != 1:
+        return ""
+    leader = leaders.pop()
+    is_hit = leader in fault.row.targets or any(leader in cut for cut in fault.row.cuts)
+    return leader if is_hit else ""
+
+
+def _why_no_election(info: RunInfo, leader: str) -> str:
+    others = set(info.members) - {leader}
+    if not info.has_quorum or info.election_quorum is None or len(others) >= info.election_quorum:
+        return ""
+    return f"A new leader needs {info.election_quorum} of {len(info.members)} votes, so no voter may fail."
