@@ -42,9 +42,7 @@ def with_remedy(game: Game, remedy: str) -> Game:
         pattern, placement = load_pattern(system["pattern"]), game.plan.subject.placement
         roles = pattern.roles.keys() - pattern.optional_roles
         if roles < placement.keys():
-            system["nodes"] = [
-                node for node in game.info.nodes if any(node in placement[role] for role in roles)
-            ]
+            system["nodes"] = [node for node in game.info.nodes if any(node in placement[role] for role in roles)]
         known = pattern.options.__struct_fields__
         system["options"] = {name: value for name, value in system.get("options", {}).items() if name in known}
     return cured

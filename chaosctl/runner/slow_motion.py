@@ -22,9 +22,14 @@ from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import EndRun, Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.support.errors import ExitCode, NeedsSetting, RunError, require_real_processes
+from chaosctl.support.machine import core_count
 
 SCRIPT_SLOWDOWN = 4.0
 """A script tolerates a stall of only 5 ms, and even on an idle machine a node that starts causes a longer one."""
+
+MAX_NODES_PER_CORE = 4
+CROWDED_SLOWDOWN = 3.0
+"""A broadcast wakes all nodes at once. With nine on two cores, their turns split votes even without saturation."""
 
 SATURATION_POLL_S = 0.1
 
@@ -74,7 +79,11 @@ def slowdown_to_start(plan: Plan) -> float:
     """Probe the machine, and return the slowdown that a plan needs on it."""
     shortest_timer_s, stall, latency_s, _ = plan.tolerance
     slowdown = choose_slowdown(stall.seconds, shortest_timer_s, latency_s, len(plan.subject.nodes))
-    return max(slowdown, SCRIPT_SLOWDOWN) if plan.experiment.workload.script else slowdown
+    if _is_crowded(plan):
+        slowdown = max(slowdown, CROWDED_SLOWDOWN)
+    if plan.experiment.workload.script:
+        slowdown = max(slowdown, SCRIPT_SLOWDOWN)
+    return slowdown
 
 
 def slowdown_to_repeat(run: RunResult, slowdown: float, *, needs_metrics: bool) -> float:
@@ -107,8 +116,14 @@ def _has_finding(run: RunResult) -> bool:
     return run.verdict.verdict == "fail" or run.verdict.has_suspected_check
 
 
+def _is_crowded(plan: Plan) -> bool:
+    return len(plan.subject.nodes) > MAX_NODES_PER_CORE * core_count()
+
+
 def _why_slow_from_start(plan: Plan) -> str:
     node_count = len(plan.subject.nodes)
+    if _is_crowded(plan):
+        return f"This run's own {node_count} nodes need more CPU than there is"
     if node_count > MANY_NODES:
         return f"{node_count} nodes share this machine"
     if plan.experiment.workload.script:

@@ -255,7 +255,7 @@ def _instance_rule(kind: type) -> _PartsOf:
         attributes = getattr(value, "__dict__", {})
         found = [" ".join(attributes), *attributes.values()]
         for name in slots:
-            found.append(getattr(value, name, ...))  # noqa: PERF401 - most classes have none, and this is the hot path.
+            found.append(getattr(value, name, ...))
         if known_base is not None:
             found += _PARTS_BY_TYPE[known_base](value)
         return found
