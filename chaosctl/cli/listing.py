@@ -20,7 +20,7 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json
 from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, stems_that_find
 from chaosctl.experiment import library
-from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
+from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.faults import FAULTS
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.workloads import WORKLOADS
@@ -121,7 +121,7 @@ def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list[
             if entry.name in named or (stems and stems <= stems_that_find(entry.name, entry.text)):
                 found.setdefault(kind, []).append(entry)
     if not found:
-        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])
+        closest = similar_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'Nothing mentions "{phrase}". {hint}')
     return found

@@ -6,7 +6,7 @@ What a fault does, and how reports describe it, is in the subclass `Fault` of th
 import re
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import Any, ClassVar, Final, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
 
@@ -77,6 +77,10 @@ ONE_LEADER: Final = "one-leader"
 """The `until` of a fault that outlasts its `duration` for as long as two nodes lead."""
 
 
+EACH: Final = "each"
+"""The `target` that takes the nodes in turn."""
+
+
 class Need(Enum):
     """What a fault may need from the subject. Each `Scope` says which of these its subject lacks."""
 
@@ -129,6 +133,8 @@ class FaultTable(Table):
     Without `at`, `when` and `after`, the fault starts at time 0.
     """
 
+    example: ClassVar[str] = 'target = "n1", at = "1s", duration = "1s"'
+    """The keys of a short, valid fault of this kind. It follows the errors of a wrong one."""
     can_hit_one_message: ClassVar[bool] = False
     """Whether it can affect a single message inside a TCP stream."""
     cuts_links: ClassVar[bool] = False
@@ -160,7 +166,8 @@ class FaultTable(Table):
     """Starts the fault at a message, an event or a point in the code."""
     target: TargetField | None = None
     """The nodes that the fault hits: names, a role, a region, `leader`, `follower`, `random`, `minority` or `all`. A
-    role or a region means all of its nodes, and `{ random = "worker" }` means one of them."""
+    role or a region means all of its nodes, and `{ random = "worker" }` means one of them. With `every`, `each`
+    takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
     """Fits a step of a `stepwise` run to the system, as in the default plan. The step waits for a single leader, a
     fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault
@@ -185,8 +192,16 @@ class FaultTable(Table):
         """Return whether it lasts until another node takes over. The runner then decides when it ends."""
         return False
 
+    def written_out(self, node_count: int) -> Self:
+        """Return it without its short forms. One that is not valid stays, for `contradictions` to report."""
+        if self.target == EACH and self.every and not self.count:
+            return self.model_copy(update={"count": node_count})
+        return self
+
     def contradictions(self) -> Iterator[Contradiction]:
         """Yield the keys that do not go together, whatever the system is."""
+        if self.target == EACH and (self.when or not self.every):
+            yield Contradiction("target", '"each" needs `every`, the time from one node to the next, and no `when`.')
         if self.is_instant and self.duration:
             yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
         if self.awaits_leaders() and not self.is_failover() and (self.when or not self.duration):

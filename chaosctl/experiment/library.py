@@ -7,7 +7,7 @@ begins with the line `# Start here.`. A name has the form `folder/stem`, where t
 
 from pathlib import Path
 
-from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.suggestions import similar_name
 from chaosctl.support.errors import BadInput
 
 START_MARKER = "# Start here."
@@ -87,12 +87,12 @@ def is_starting_point(name: str) -> bool:
 def _no_match_hint(path: Path) -> str:
     """Suggest a similar file in the same folder, or else built-in experiments with a similar name, folder or stem."""
     siblings = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
-    if path.suffix == ".toml" and (sibling := nearest_name(str(path), siblings)):
+    if path.suffix == ".toml" and (sibling := similar_name(str(path), siblings)):
         return f"Did you mean {sibling}?"
     names = [] if path.is_absolute() else experiment_names()
     folders = sorted({Path(name).parent.name for name in names})
-    stem = nearest_name(path.stem, [Path(name).name for name in names])
+    stem = similar_name(path.stem, [Path(name).name for name in names])
     closest = " or ".join([name for name in names if Path(name).name == stem][:MAX_SUGGESTIONS])
     if stem != str(path):
-        closest = nearest_name(path.as_posix().removesuffix(".toml"), [*folders, *names]) or closest
+        closest = similar_name(path.as_posix().removesuffix(".toml"), [*folders, *names]) or closest
     return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."

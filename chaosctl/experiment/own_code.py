@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
+from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
@@ -67,7 +67,7 @@ def read_own_code(data: TomlTable, subject_keys: Sequence[str], diagnostics: Dia
     code = UserCode.read(folder, files.values())
     for path, name in files.items():
         if not code.has(name):
-            closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
+            closest = similar_name(name, [file.name for file in folder.glob("*.py")])
             hint = f' Did you mean "{closest}"?' if closest else ""
             diagnostics.add(path, f"no such file: {folder / name}.{hint}")
     diagnostics.raise_if_any()

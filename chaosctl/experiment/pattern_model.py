@@ -22,7 +22,8 @@ class PatternSystem(SystemTable, TableWithOptions):
     """Runs a variant of the pattern with a deliberate bug, so that you can see a check find it. `""` selects the
     correct pattern."""
     roles: dict[str, list[str]] = {}
-    """The nodes on which each role of the pattern runs. Default: chosen by the pattern."""
+    """The nodes on which each role of the pattern runs, or their number, as in `{ worker = 3 }`. `nodes` then follows
+    from these numbers. Default: chosen by the pattern."""
 
     @property
     def subject(self) -> str:

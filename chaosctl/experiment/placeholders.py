@@ -5,7 +5,7 @@ validation looks for unknown ones. The adapter fills them in:
 
     fill({"path": "/kv/{key}", "body": "{value}"}, {"key": 7, "value": 3}) == {"path": "/kv/7", "body": 3}
 
-`{{word}}` stands for the text `{word}`.
+`{n1:8080}` is the address of one node, and `{db:5432}` that of a service. `{{word}}` stands for the text `{word}`.
 
 A configuration file, as in `files = { "app.ini" = "app.ini.in" }`, is a template too. But it has braces of its own, as
 in the log format "{asctime} {message}". So there, only a word with a port, such as `{db:5432}`, and the words of a
@@ -50,9 +50,9 @@ HOST_ONLY = "host"
 ADDRESS_PARTS = (HOST_ONLY, PORT_ONLY)
 
 _PLACEHOLDER = re.compile(
-    r"\{(?P<escaped>\{[\w:|]+\})\}"  # {{word}}
+    r"\{(?P<escaped>\{\w+(?:-[0-9]+:)?[\w:|]*\})\}"  # {{word}}
     r"|(?<!\$)\{"  # ${NAME} is an environment variable.
-    r"(?P<name>(?P<word>[A-Za-z_]\w*)(?::(?P<port>[0-9]+))?)"
+    r"(?P<name>(?P<word>[A-Za-z_]\w*(?:-[0-9]+(?=:))?)(?::(?P<port>[0-9]+))?)"  # A node may be called api-1.
     r"(?:\|(?P<encoding>\w+))?\}"
 )
 
@@ -113,7 +113,7 @@ def fill(template: Any, values: PlaceholderValues) -> Any:
 
 def as_literal(text: str) -> str:
     """Return the template that stands for exactly this text: "{key}" becomes "{{key}}"."""
-    return re.sub(r"\{[\w:|]+\}", r"{\g<0>}", text)
+    return re.sub(r"\{\w+(?:-[0-9]+:)?[\w:|]*\}", r"{\g<0>}", text)
 
 
 def stands_alone(template: str, values: PlaceholderValues) -> bool:
@@ -130,7 +130,7 @@ def as_text(value: object) -> str:
 
 # Configuration files.
 
-_BRACES = re.compile(r"\$?\$\{\w+\}|\{\{[\w:|]+\}\}|\{[\w:|]+\}")
+_BRACES = re.compile(r"\$?\$\{\w+\}|\{\{\w+(?:-[0-9]+:)?[\w:|]*\}\}|\{\w+(?:-[0-9]+:)?[\w:|]*\}")
 """What may be ours in a configuration file: `${NAME}`, `{word}`, and their escaped forms `$${NAME}` and `{{word}}`."""
 
 

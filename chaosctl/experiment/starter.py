@@ -56,11 +56,7 @@ restart_after = "1s"
 [expect]
 verdict = "pass"                # or "fail", with violates = ["CHECK"], if the experiment must fail this check
 # checks = []                   # more checks. To see those of the pattern: chaosctl list patterns {pattern}
-
-# [[expect.thresholds]]         # to see all metrics: chaosctl list metrics
-# metric = "availability"
-# phase = "faults"
-# min = "50%"
+# thresholds = ["downtime < 2s", "availability >= 50%"]    # to see all metrics: chaosctl list metrics
 """
 
 

@@ -2,48 +2,52 @@
 
 import difflib
 import os
+import re
 from collections.abc import Collection, Iterable, Sequence
 
 from chaosctl.experiment.values import short_toml_text
 
 MIN_SIMILARITY = 0.65
-"""The lowest difflib ratio at which a name is suggested."""
+"""The lowest difflib ratio at which `similar_name` suggests a name."""
 
 MIN_SUBSTRING_CHARS = 3
 """A shorter word is part of a name only by chance."""
 
-MAX_LISTED_NAMES = 24
+CHARS_PER_TYPO = 8
+"""A word of this length may have a second typo."""
+
+MAX_LISTED_NAMES = 48
 """If no name is close, a message lists the valid ones, unless there are more than this."""
 
 
 SYNONYMS = {
     # Patterns.
-    "two-phase-commit": "2pc xa two-phase 两阶段提交",
+    "two-phase-commit": "2pc xa xa-transaction two-phase 两阶段提交",
     "tcc": "try-confirm-cancel",
-    "outbox": "local-message-table message-table 本地消息表",
+    "outbox": "transactional-outbox local-message-table message-table 本地消息表",
     "message-transaction": "transactional-message half-message rocketmq mq 消息事务",
     "leader-workers": "hot-standby cold-standby standby master-worker master-workers",
     "primary-backup": "master-slave primary-replica leader-follower",
     "orders": "base",
-    "eventual": "ap dynamo gossip crdt",
-    **dict.fromkeys(("raft-election", "bully", "ring", "lease"), "leader-election"),
+    "eventual": "ap ap-store eventual-consistency dynamo gossip crdt",
+    **dict.fromkeys(("raft-election", "bully", "ring", "lease"), "election leader-election"),
     "raft": "consensus",
     "paxos": "consensus",
-    "multi-paxos": "cp consensus",
+    "multi-paxos": "cp cp-store consensus",
     "failure-detector": "heartbeat",
     "split-brain": "脑裂",
     # Roles and targets.
     "transaction-manager": "coordinator tm",
     "orchestrator": "coordinator",
-    "resource-manager": "participant cohort rm",
+    "resource-manager": "participant cohort rm producer consumer sender receiver",
     "leader": "master primary coordinator",
     # Faults.
-    "crash": "kill stop restart down",
-    "partition": "split isolate netsplit blackhole",
-    "delay": "latency slow lag",
-    "loss": "drop packet-loss",
+    "crash": "kill stop down",
+    "partition": "split netsplit network-partition",
+    "delay": "latency slow lag network-delay",
+    "loss": "drop packet-loss message-loss",
     "pause": "freeze hang suspend gc",
-    "clock": "skew drift time-skew ntp",
+    "clock": "skew drift clock-skew clock-drift time-skew ntp",
     "reorder": "out-of-order",
     # Bounds in `[verify]`.
     "duplicates": "repeats",
@@ -52,7 +56,9 @@ SYNONYMS = {
     "takeover-time": "failover failover-time election-time",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss",
-    "latency-p99": "tail-latency",
+    "latency-p50": "p50 p50-latency median-latency",
+    "latency-p95": "p95 p95-latency",
+    "latency-p99": "p99 p99-latency tail-latency",
     "convergence-time": "replication-lag",
     # Checks, and stems of experiments.
     "single-effect": "exactly-once idempotency",
@@ -65,11 +71,15 @@ SYNONYMS = {
     "kind": "type fault action",
     "target": "node nodes",
     "groups": "sides partitions between",
-    "at": "start start-at time",
-    "duration": "for length heal-after recover-after lasts",
+    "at": "start start-at start-time time",
+    "duration": "for length heal-after recover-after resume-after down-for lasts ttl lease-ttl lease-duration",
     "amount": "delay by extra",
     "latency": "delay",
-    "probability": "rate loss chance percent",
+    "probability": "rate loss chance percent percentage loss-rate drop-rate",
+    "count": "repeat repeats times",
+    "every": "interval period repeat repeat-every",
+    "offset": "skew amount",
+    "reads": "read-ratio read-share read-fraction read-percent",
     "rate": "rps qps tps ops-per-second target",
     "clients": "concurrency users vus",
     "nodes": "size replicas servers count",
@@ -105,10 +115,43 @@ def suggestion(word: str, names: Sequence[str]) -> str:
 
 
 def nearest_name(word: str, names: Iterable[str]) -> str | None:
-    """Return a synonym, or else the most similar name, or the only one that contains `word` or is part of it, or None.
+    """Return the name that a word in a file means, or None: its synonym, or the only one that it misspells or shortens.
 
-    Case and the difference between `_` and `-` are ignored.
+    A name that is merely similar, as "txn-store" is to "cp-store", would lead to another experiment. So would one with
+    another number, such as "n1" for "n7". Case and the difference between `_` and `-` are ignored.
     """
+    word = _normalize(word)
+    originals = {_normalize(name): name for name in names}
+    if word in originals:
+        return originals[word]
+    if synonym := synonym_of(word, originals.values()):
+        return synonym
+    if len(word) < MIN_SUBSTRING_CHARS:
+        return None
+
+    candidates = [name for name in originals if re.findall(r"\d", name) == re.findall(r"\d", word)]
+    matches = [name for name in candidates if _is_typo(word, name, typos=1)]
+    if not matches and len(word) >= CHARS_PER_TYPO:
+        matches = [name for name in candidates if _is_typo(word, name, typos=2)]
+    if not matches:
+        matches = [name for name in candidates if name.startswith(word)]
+    return originals[matches[0]] if len(matches) == 1 else None
+
+
+def _is_typo(word: str, name: str, typos: int) -> bool:
+    """Return whether at most so many extra, missing, wrong or swapped letters explain the difference (Damerau)."""
+    if word == name or not typos:
+        return word == name
+    while word[:1] == name[:1]:
+        word, name = word[1:], name[1:]
+    rests = [(word[1:], name), (word, name[1:]), (word[1:], name[1:])]
+    if word[:2] == name[:2][::-1]:
+        rests.append((word[2:], name[2:]))
+    return any(_is_typo(*rest, typos=typos - 1) for rest in rests)
+
+
+def similar_name(word: str, names: Iterable[str]) -> str | None:
+    """Return the file or topic that a user may be looking for, or None. It guesses more than `nearest_name`."""
     normalized_word = _normalize(word)
     originals = {_normalize(name): name for name in names}
     if normalized_word not in originals and (synonym := synonym_of(word, originals.values())):

@@ -28,6 +28,7 @@ class Command(Fault):
 
     program_keys = ("start", "end")
     is_told_as_event = True
+    example = 'start = ["./break.sh"], end = ["./repair.sh"], at = "1s", duration = "1s"'
 
     kind: Literal["command"] = "command"
     start: list[str] = Field(min_length=1)

@@ -36,6 +36,8 @@ class Control(Protocol):
     nodes: tuple[str, ...]
     voters: tuple[str, ...]
     """The nodes that count for a majority."""
+    failover_group: tuple[str, ...]
+    """The leader and its standbys, if the system has such a group."""
     servers: tuple[str, ...]
     """Databases and brokers that the nodes use, such as "n1-db"."""
     placement: dict[str, tuple[str, ...]]

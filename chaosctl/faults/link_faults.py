@@ -306,15 +306,30 @@ class Delay(LinkFault):
     can_hit_one_message = True
     may_meet_no_traffic = True
     noun = "delay"
+    example = 'amount = "50ms", jitter = "10ms", at = "1s", duration = "1s"'
 
     kind: Literal["delay"] = "delay"
     amount: DurationRange | None = None
     """The extra time that each message takes."""
+    jitter: Duration | None = None
+    """Each message takes up to this much more or less than `amount`, as in netem. It stands for a uniform `latency`."""
     latency: Latency | None = None
     """Draws the extra time from a distribution, in place of `amount`."""
 
+    def written_out(self, node_count: int) -> Self:
+        fault = super().written_out(node_count)
+        if self.jitter is None or self.amount is None or self.latency is not None:
+            return fault
+        if not self.jitter <= self.amount.low == self.amount.high:
+            return fault
+        low, high = round(self.amount.low - self.jitter, 9), round(self.amount.low + self.jitter, 9)
+        latency = Uniform.model_construct(min=low, max=high)
+        return fault.model_copy(update={"amount": None, "jitter": None, "latency": latency})
+
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
+        if self.jitter is not None:  # A valid one is written out by now.
+            yield Contradiction("jitter", "needs a fixed `amount` that is at least as long, and no `latency`.")
         if self.amount is not None and self.latency is not None:
             yield Contradiction("", "a delay has an `amount` or a `latency`, not both.")
         match self.amount or self.latency:
@@ -369,6 +384,7 @@ class Loss(LinkFault):
 
     needs_packets = True
     noun = "loss"
+    example = 'probability = "10%", at = "1s", duration = "1s"'
 
     kind: Literal["loss"] = "loss"
     probability: Share = Field(1.0, gt=0, le=1)
@@ -391,6 +407,7 @@ class Duplicate(LinkFault):
     """Delivers some or all messages twice."""
 
     needs_packets = True
+    example = 'probability = "10%", at = "1s", duration = "1s"'
 
     kind: Literal["duplicate"] = "duplicate"
     probability: Share = Field(1.0, gt=0, le=1)
@@ -411,6 +428,7 @@ class Reorder(LinkFault):
 
     needs_packets = True
     reorders_links = True
+    example = 'window = "20ms", at = "1s", duration = "1s"'
 
     kind: Literal["reorder"] = "reorder"
     probability: Share = Field(0.5, gt=0, le=1)
@@ -516,6 +534,7 @@ class Status(LinkFault):
 
     can_hit_one_message = True
     needs_connections = True
+    example = 'from = "api", to = "payments", status = 503, at = "1s", duration = "1s"'
 
     kind: Literal["status"] = "status"
     status: int = Field(503, ge=400, le=599)
@@ -547,6 +566,8 @@ class Status(LinkFault):
 
 class Bandwidth(LinkFault):
     """Limits each link to `bytes_per_second`, so that messages queue up behind each other."""
+
+    example = 'bytes_per_second = 10000, at = "1s", duration = "1s"'
 
     kind: Literal["bandwidth"] = "bandwidth"
     bytes_per_second: int = Field(ge=1)

@@ -286,6 +286,7 @@ class Stall(NodeFault):
     at_point = "stall"
     noun = "stall"
     lifeline_notes = LifelineNotes("pause", "one task stalls", "the stalled task resumes")
+    example = 'target = "n1", when = { point = "*" }, duration = "1s"'
 
     kind: Literal["stall"] = "stall"
 
@@ -342,6 +343,8 @@ class Clock(NodeFault):
     If several faults overlap, their offsets add up and their speeds multiply.
     """
 
+    example = 'target = "n1", offset = "500ms", at = "1s", duration = "1s"'
+
     kind: Literal["clock"] = "clock"
     offset: Offset = 0.0
     """How far the clock jumps ahead. A negative value sets it back."""
@@ -394,6 +397,8 @@ class Disk(NodeFault):
 
     `full` can also target the database server that a pattern runs for a node, such as `n2-db`. That needs root.
     """
+
+    example = 'target = "n1", mode = "slow", sync = "50ms", at = "1s", duration = "1s"'
 
     kind: Literal["disk"] = "disk"
     mode: Literal["slow", "fsync-error", "full"]
@@ -464,6 +469,7 @@ class Disconnect(NodeFault):
     """
 
     hinders_node = False
+    example = 'target = "n1-db", at = "1s"'
 
     kind: Literal["disconnect"] = "disconnect"
 
@@ -490,6 +496,7 @@ class Operator(NodeFault):
 
     is_instant = True
     hinders_node = False
+    example = 'target = "n2", command = "promote", at = "1s"'
 
     kind: Literal["operator"] = "operator"
     command: str

@@ -86,6 +86,7 @@ class Partition(Fault):
     may_meet_no_traffic = True
     noun = "partition"
     end_verb = "heals"
+    example = 'groups = [["n1"], ["rest"]], at = "1s", duration = "1s"'
 
     kind: Literal["partition"] = "partition"
     groups: list[list[EntryField]] | None = Field(None, min_length=1)

@@ -64,6 +64,8 @@ class Window(msgspec.Struct, frozen=True):
 
     Unlike `length_ns`, it counts from when the fault is applied. That is later if the fault must wait for a leader.
     """
+    turn: int = 0
+    """How many windows of this fault come before it."""
 
 
 class ScheduledOccurrence(Occurrence, kw_only=True):
@@ -99,21 +101,21 @@ class ScheduledOccurrence(Occurrence, kw_only=True):
 def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
     at_ns = _draw_ns(fault.at, random) or 0
     start_ns = at_ns if fault.when is None else 0  # With a trigger, `at` delays the arming instead.
-    windows = [_draw_window(fault, start_ns, random)]
+    windows = [_draw_window(fault, start_ns, random, turn=0)]
 
     # Without `every`, all windows have the same start. A trigger then opens one of them each time that it fires.
     default_count = 1 if fault.every is None else MAX_OCCURRENCES
     count = min(fault.count or default_count, MAX_OCCURRENCES)
     while len(windows) < count and start_ns < load_ns:
         start_ns += _draw_ns(fault.every, random) or 0
-        windows.append(_draw_window(fault, start_ns, random))
+        windows.append(_draw_window(fault, start_ns, random, turn=len(windows)))
     return PlannedFault(fault, name, arm_after_ns=at_ns, windows=windows)
 
 
-def _draw_window(fault: Fault, start_ns: int, random: Random) -> Window:
+def _draw_window(fault: Fault, start_ns: int, random: Random, turn: int) -> Window:
     length_ns = _draw_ns(fault.duration, random)
     ends_after_ns = _draw_ns(fault.ends_after(), random)
-    return Window(start_ns, length_ns, ends_after_ns)
+    return Window(start_ns, length_ns, ends_after_ns, turn)
 
 
 def _draw_ns(time_range: Range | None, random: Random) -> int | None:

@@ -20,7 +20,7 @@ from functools import partial
 from itertools import count
 from typing import Any, cast
 
-from chaosctl.experiment.fault_table import FaultTable, When
+from chaosctl.experiment.fault_table import EACH, FaultTable, When
 from chaosctl.experiment.targets import Target
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
@@ -269,7 +269,10 @@ class Schedule:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
     def _apply_or_wait(self, occurrence: ScheduledOccurrence) -> None:
-        why_no_target = occurrence.planned.fault.aim(occurrence, self._control)
+        fault, nodes = occurrence.planned.fault, self._control.nodes
+        if fault.target == EACH:
+            fault = fault.model_copy(update={"target": nodes[occurrence.window.turn % len(nodes)]})
+        why_no_target = fault.aim(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.why_not_started = why_no_target
             occurrence.due_ns = None

@@ -15,12 +15,12 @@ from collections.abc import Callable, Collection, Sequence
 
 from chaosctl.experiment.model import is_client
 from chaosctl.experiment.targets import Target, TargetEntry, target_entries, target_names
-from chaosctl.experiment.validation.scope import FOLLOWER, GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
+from chaosctl.experiment.validation.scope import FOLLOWER, GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES, STANDBY
 from chaosctl.faults.control import Control
 from chaosctl.node.pattern import majority
 from chaosctl.support.errors import BadInput
 
-TARGET_KEYWORDS = (*LEADER_TARGETS, FOLLOWER, *GENERIC_TARGETS, "rest")
+TARGET_KEYWORDS = (*LEADER_TARGETS, FOLLOWER, STANDBY, *GENERIC_TARGETS, "rest")
 """The keywords that stand for nodes."""
 
 
@@ -130,6 +130,8 @@ def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
         return lambda other: other in _leaders(name, control)
     if _means_follower(name, control):
         return lambda other: other in _followers(control)
+    if name == STANDBY and control.failover_group:
+        return lambda other: other in _resolve_name(name, control, taken=())
     ends = resolve_ends(name, control)
     return lambda other: is_among(other, ends, control)
 
@@ -159,7 +161,7 @@ def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collec
         return _leaders(name, control)
     if name in (*control.placement, *control.regions):
         return (control.placement | control.regions)[name]
-    if name in ("random", FOLLOWER, "minority", "majority"):
+    if name in ("random", FOLLOWER, STANDBY, "minority", "majority"):
         return _sample(name, candidates, control)
     if name == "all":
         return control.nodes
@@ -187,12 +189,17 @@ def _followers(control: Control) -> list[str]:
     if not leaders:
         return []
     peers = [set(hosts) - leaders for hosts in control.placement.values() if leaders.intersection(hosts)]
+    peers.append(set(control.failover_group) - leaders)
     followers = min(filter(None, peers), key=len, default=set(control.nodes) - leaders)
     return [node for node in control.live() if node in followers]
 
 
 def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
     """Choose from `candidates` at random: one node, running if possible, or a minority or majority of the voters."""
+    if keyword == STANDBY:
+        # No leader is needed, so that an operator can promote it. The last node is the one that stands by at first.
+        waiting = set(control.live()).intersection(candidates).difference(control.leaders())
+        return [node for node in control.failover_group if node in waiting][-1:]
     if keyword == FOLLOWER:
         candidates = [node for node in _followers(control) if node in candidates]
         count = 1

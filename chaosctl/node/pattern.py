@@ -88,6 +88,10 @@ CRASH_RECOVERY: tuple[Tolerated, ...] = ("crash-all", "duplicate-request", *ASYN
 """What most built-in patterns tolerate."""
 
 
+STANDBY_WORDS = {"primary": "leader", "backup": "standby"}
+"""The `target_words` of a pattern with a `failover_group`."""
+
+
 class Mode(NamedTuple):
     """A value of one option that another option needs. Without `value`, anything but 0 will do."""
 
@@ -178,10 +182,16 @@ class Pattern:
     """The event by which a node reports that it is leader. Required for faults that target `leader`."""
     stepped_down_event: str | None = None
     """The event by which a leader reports that it has stepped down."""
+    failover_group: Callable[[Mapping[str, Sequence[str]]], Sequence[str]] | None = None
+    """Computes the leader and its standbys from the placement. Required for faults that target `standby`."""
+    target_words: Mapping[str, str] = field(default_factory=dict)
+    """The field's words for roles and keywords, which faults may use too: `{"primary": "leader"}`."""
     election_messages: tuple[str, ...] = ()
     """Message types that are used only for elections. A metric counts them."""
     quorum: Callable[[int], int] | None = None
     """Computes the quorum size from the number of members."""
+    takeover_quorum: Callable[[int], int] | None = None
+    """The same for a pattern that needs votes only to replace its leader, and not to serve."""
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
@@ -284,8 +294,6 @@ class Pattern:
 
             if not hosts:
                 yield role, f"No node is left for the role {role}. Add a node."
-            elif role in self.single_node_roles and len(hosts) > 1:
-                yield role, f'{self.name} can use only one {role}, and would ignore {hosts[1]}. Write ["{hosts[0]}"].'
             elif must_be_everywhere and without_role:
                 yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(without_role)}."
             elif without_partner:

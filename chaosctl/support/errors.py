@@ -60,6 +60,8 @@ class Diagnostic:
     """Text of the offending line."""
     width: int = 1
     """Number of characters to underline."""
+    note: str = ""
+    """A last line, such as a valid example."""
 
     def about(self, subject: str) -> "Diagnostic":
         """Return it with the experiment or variant that has this error, unless its place already says that."""
@@ -71,11 +73,14 @@ class Diagnostic:
         """Return `file:line:column: path: message`, followed by the underlined source line if there is one."""
         location = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
         head = f"{location}: {self.path}: {self.what}" if self.path else f"{location}: {self.what}"
-        if not self.source:
-            return head
-        margin = f"{self.line:>5} | "
-        marker = " " * (len(margin) - 2) + "| " + " " * (self.column - 1) + "^" * max(1, self.width)
-        return f"{head}\n{margin}{self.source}\n{marker}"
+        lines = [head]
+        if self.source:
+            margin = f"{self.line:>5} | "
+            marker = " " * (len(margin) - 2) + "| " + " " * (self.column - 1) + "^" * max(1, self.width)
+            lines += [margin + self.source, marker]
+        if self.note:
+            lines.append(f"      = {self.note}")
+        return "\n".join(lines)
 
 
 class ChaosctlError(Exception):

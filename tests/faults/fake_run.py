@@ -48,6 +48,7 @@ class FakeControl:
         self.has_adapters = False
         self.administrator = None
         self.voters = self.nodes
+        self.failover_group = ()
         self.random = Random(seed)
         self.leaders_newest_first: list[str] = []
         self.down: set[str] = set()  # A test adds a node here to let it exit on its own.

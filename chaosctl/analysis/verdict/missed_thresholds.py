@@ -149,7 +149,7 @@ _FINDERS: dict[str, Callable[[ThresholdResult, Slice, Recording], _Missed | None
 
 
 def _is_too_high(threshold: ThresholdResult) -> bool:
-    return threshold.value is not None and threshold.max is not None and threshold.value > threshold.max
+    return threshold.value is not None and threshold.max is not None and threshold.value >= threshold.max
 
 
 def _distinct(calls: Sequence[Call]) -> list[Call]:

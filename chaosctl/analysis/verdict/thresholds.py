@@ -67,7 +67,7 @@ def _machine_may_explain(
     if forbids_violations or not getattr(metric, "depends_on_time", True):
         # The metric counts damage, such as lost writes. Delays cause none, so `max` is decided as a check would be.
         # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-        return threshold.min is not None and judged.value < threshold.min
+        return judged.value < threshold.allowed[0]
     if threshold.metric not in METRICS:
         return True  # We cannot know what a delay does to the user's own metric.
 
@@ -88,6 +88,7 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics, recording: Recor
         type=threshold.type,
         min=threshold.min,
         max=threshold.max,
+        strict=threshold.strict,
     )
 
     selected = _select(threshold, metrics)
@@ -180,8 +181,7 @@ def _unanswered_text(measured: MeasuredValue) -> str:
 
 def _is_undecided(threshold: Threshold, low: float, high: float) -> bool:
     """Return whether some values from `low` to `high` meet a threshold, and others miss it."""
-    minimum = -inf if threshold.min is None else threshold.min
-    maximum = inf if threshold.max is None else threshold.max
+    minimum, maximum = threshold.allowed
     return low < minimum <= high or low <= maximum < high
 
 
@@ -205,6 +205,8 @@ def _compare(threshold: Threshold, value: float, unit: str) -> tuple[Verdict, st
         return Verdict.FAIL, f"{measured} is below {_amount(threshold.min, unit)}"
     if threshold.max is not None and not value <= threshold.max:
         return Verdict.FAIL, f"{measured} is above {_amount(threshold.max, unit)}"
+    if threshold.strict and value in (threshold.min, threshold.max):
+        return Verdict.FAIL, f"{measured} equals the bound, which is strict"
     return Verdict.PASS, f"{measured} meets the threshold"
 
 

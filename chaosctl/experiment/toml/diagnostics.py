@@ -8,6 +8,7 @@ One mistake should give one message. So later checks ask `has_error_at`, and ski
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from chaosctl.experiment.toml.positions import KeyPath, Positions, Span, path_text
 from chaosctl.support.errors import BadInput, Diagnostic
@@ -35,6 +36,8 @@ class Diagnostics:
         self.inherited_places: dict[KeyPath, Diagnostic] = {}
         """The results of `place_of` in the file that this one names as its `application`."""
         self._errors: list[Diagnostic] = []
+        self._path_by_index: dict[int, KeyPath] = {}
+        """The path of each error that has one, by its index in `_errors`."""
         self._error_paths: set[KeyPath] = set()
         """The paths that have an error, such as ("faults", 0, "kind")."""
         self._ancestors_of_errors: set[KeyPath] = set()
@@ -48,10 +51,22 @@ class Diagnostics:
 
         If the file does not contain the path, the error points to the closest enclosing table.
         """
-        self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
+        self.add_corrected(path, message, at_key=at_key)
         if path:
             self._error_paths.add(path)
             self._ancestors_of_errors.update(_prefixes(path[:-1]))
+
+    def add_corrected(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
+        """Report an error that the caller corrects as its message says. It then hides nothing from later checks."""
+        self._path_by_index[len(self._errors)] = path
+        self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
+
+    def add_note(self, table: KeyPath, note: str) -> None:
+        """Add a line below the last error within a table, if it has any."""
+        within = [self._errors[index] for index, path in self._path_by_index.items() if table in _prefixes(path)]
+        if within:
+            last = sorted(within, key=lambda error: (error.line, error.column))[-1]
+            self._errors = [replace(error, note=note) if error == last else error for error in self._errors]
 
     def add_at(self, span: Span, message: str) -> None:
         """Report an error that has a position but no key, such as a syntax error."""
@@ -64,6 +79,12 @@ class Diagnostics:
     def place_of(self, path: KeyPath) -> Diagnostic:
         """Return where a key is, for an error that shows only later."""
         return self.inherited_places.get(path) or self._diagnostic_at_path(path, "", at_key=True)
+
+    def nested_assignment(self, table: KeyPath, assignment: str) -> str:
+        """Return how to add a key to an inner table from its parent. TOML allows a dotted key only if it is new."""
+        if table in self.positions.keys:
+            return f"{assignment} in [{path_text(table)}]"
+        return f"{table[-1]}.{assignment}"
 
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import tomli
 
-from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.suggestions import similar_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
 from chaosctl.experiment.toml.positions import Span
 from chaosctl.experiment.values import TomlTable, children
@@ -69,7 +69,7 @@ def read_file(path: Path) -> bytes:
         with path.open("rb") as file:
             return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:
-        closest = nearest_name(path.name, [entry.name for entry in path.parent.glob("*.toml")])
+        closest = similar_name(path.name, [entry.name for entry in path.parent.glob("*.toml")])
         hint = f" Did you mean {path.parent / closest}?" if closest else ""
         raise BadInput(f"{path}: no such file.{hint}") from None
     except OSError as error:

@@ -38,7 +38,7 @@ def describe_type(annotation: Any, constraints: Sequence[object] = ()) -> str:
 def wrong_type_text(annotation: Any, constraints: Sequence[object], value: object) -> str:
     """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
     sentence = f"must be {describe_type(annotation, constraints)}, not {short_toml_text(value)}."
-    choices = _literal_strings(annotation)
+    choices = literal_strings(annotation)
     if isinstance(value, str) and nearest_name(value, choices) is not None:
         return sentence + suggestion(value, choices)
     return sentence
@@ -93,7 +93,7 @@ def is_share(annotation: Any) -> bool:
     return any(_find_bound(annotation.__metadata__, name) == 1 for name in ("le", "lt"))
 
 
-def _literal_strings(annotation: Any) -> list[str]:
+def literal_strings(annotation: Any) -> list[str]:
     """Return the strings that a Literal allows, also within a union."""
     strings = []
     for member in union_members(annotation):

@@ -9,7 +9,7 @@ A fault starts `at` a time, at a trigger (the message or event in its `when`), o
 Times may be random, so each start is a `Range` from the earliest to the latest possible time.
 """
 
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import EACH, FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Range, duration_text
@@ -28,6 +28,7 @@ def check_order(scope: Scope) -> None:
     for index, start in enumerate(start_times(faults)):
         if start is not None:
             _check_start(scope, index, start)
+            _check_last_turn(scope, index, start)
 
 
 def has_end(scope: Scope, fault: FaultTable) -> bool:
@@ -137,3 +138,16 @@ def _check_start(scope: Scope, index: int, start: Range) -> None:
     verb = "starts at" if start.low >= end_s else "may start as late as"
     problem = f"{verb} {duration_text(start.high)}, but the workload and all faults end at {duration_text(end_s)}."
     diagnostics.add(("faults", index, key), problem)
+
+
+def _check_last_turn(scope: Scope, index: int, start: Range) -> None:
+    """Report a run that is too short for `target = "each"`, because it would spare the last nodes in silence."""
+    fault, end_s = scope.experiment.faults[index], scope.experiment.duration
+    if fault.target != EACH or not (fault.every and fault.count and end_s):
+        return
+    last_s = start.high + (fault.count - 1) * fault.every.high
+    if last_s >= end_s:
+        problem = f'ends before "each" reaches its last node at {duration_text(last_s)}.'
+        scope.diagnostics.add(
+            ("duration",), f'{problem} Write duration = "{duration_text(last_s + fault.every.high)}".'
+        )

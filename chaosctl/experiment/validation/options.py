@@ -13,7 +13,7 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
+from chaosctl.experiment.toml.corrections import Keys, correction_of
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.toml.type_hints import (
@@ -24,7 +24,7 @@ from chaosctl.experiment.toml.type_hints import (
     union_members,
     wrong_type_text,
 )
-from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share, toml_text
+from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share, short_toml_text, toml_text
 from chaosctl.node.pattern import Options
 
 
@@ -32,15 +32,17 @@ def check_options(
     struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics, advice: str = ""
 ) -> TomlTable:
     """Return the valid options with durations in seconds, and report the others. `advice` is for unknown ones."""
-    hints = get_type_hints(struct, include_extras=True)
-    annotations = {name: hints[name] for name in struct.__struct_fields__}
+    keys = option_keys(struct)
+    annotations = keys.annotations
     valid_options = {}
     for key, value in options.items():
         option_path = (*path, key)
         if key not in annotations:
-            diagnostics.add(option_path, unknown_name_text("option", key, sorted(annotations)) + advice, at_key=True)
-            if intended_name := nearest_name(key, annotations):  # Report the errors in the value too.
-                _convert(annotations[intended_name], value, option_path, diagnostics)
+            hint = f"Valid: {keys.listed()}." if annotations else "There is no option."
+            correction = correction_of(key, value, keys)
+            if correction and correction.key not in options:
+                hint = f"Write {correction}."
+            diagnostics.add(option_path, f"unknown option {short_toml_text(key)}. {hint}{advice}", at_key=True)
             continue
 
         errors_before = len(diagnostics)
@@ -52,6 +54,18 @@ def check_options(
     if issubclass(struct, Options) and not diagnostics.has_error_at(*path):
         return _without_idle_options(struct, valid_options, path, diagnostics)
     return valid_options
+
+
+def option_keys(struct: type[Any]) -> Keys:
+    """Return the options that a struct declares."""
+    hints = get_type_hints(struct, include_extras=True)
+
+    def accepts(name: str, value: object) -> bool:
+        errors = Diagnostics(file="")
+        _convert(hints[name], value, (), errors)
+        return not errors
+
+    return Keys({name: hints[name] for name in struct.__struct_fields__}, accepts)
 
 
 @cache  # Called for each of the thousands of runs in a search.

@@ -17,6 +17,7 @@ from collections.abc import Collection
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
+from chaosctl.experiment.short_forms import BareNumber
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -32,7 +33,7 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     diagnostics = scope.diagnostics
     metrics = scope.catalogue.dimensions_by_metric()
     if threshold.metric is not None and threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics), "metric"))
+        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, list(metrics)))
         return
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
@@ -184,6 +185,15 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
         return
 
     for number, threshold in enumerate(thresholds):
+        if isinstance(threshold, str):  # A valid text is a table by now.
+            problem = (
+                f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
+            )
+            selectors = (
+                'For a phase or a side, write a table: { metric = "availability", phase = "faults", min = "90%" }.'
+            )
+            diagnostics.add(("expect", "thresholds", number), f"{problem} {selectors}")
+            thresholds[number] = {"metric": "availability", "min": 0}  # Later thresholds keep their place.
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
             _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)
@@ -206,6 +216,10 @@ def _convert_bounds(threshold: TomlTable, unit: str, path: KeyPath, diagnostics:
 
 def _in_unit(bound: object, metric: str, unit: str) -> object:
     """Convert one bound, or raise ValueError. Values of other types are left for the model to reject."""
+    if isinstance(bound, BareNumber):
+        if bound and unit in UNITS_PER_SECOND:
+            raise ValueError(f"{metric} is a time, so it needs a unit, as in {bound:g}ms or {bound:g}s.")
+        bound = float(bound)
     if unit == "share":
         return _as_share(bound, metric)
     if not isinstance(bound, str):

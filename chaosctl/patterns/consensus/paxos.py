@@ -561,7 +561,7 @@ PAXOS = Pattern(
         Accept: "accept value {value} in ballot {ballot}?",
         Refused: "refused: ballot {ballot} is outbid by {promised}",
     },
-    price={"time-to-chosen": "after the first proposal", "ballots-wasted": "that chose nothing"},
+    price={"time-to-chosen": "after the first proposal", "ballots-wasted": ""},
     options=PaxosOptions,
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.paxos_broken:BROKEN"),

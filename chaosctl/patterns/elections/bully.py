@@ -367,6 +367,7 @@ BULLY = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    target_words={"coordinator": "leader"},
     price={"takeover-time": "until a node led again", "messages-per-election": ""},
     options=BullyOptions,
     leader_event="became_leader",

@@ -360,6 +360,7 @@ RING = Pattern(
         "leader-in-the-end",
         "leader-agreed",
     ),
+    target_words={"coordinator": "leader"},
     price={"takeover-time": "until a node led again", "messages-per-election": ""},
     options=RingOptions,
     leader_event="became_leader",

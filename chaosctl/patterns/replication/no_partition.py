@@ -13,7 +13,7 @@ has heard the other one since its start. So a copy that restarts alone waits: it
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, ClassVar, Literal, cast
 
-from chaosctl.node.pattern import AlwaysAnswering, Pattern, Timeout
+from chaosctl.node.pattern import STANDBY_WORDS, AlwaysAnswering, Pattern, Timeout
 from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
 
@@ -104,6 +104,8 @@ NO_PARTITION = Pattern(
     roles=AlwaysAnswering({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
+    failover_group=lambda placement: placement["server"][:2],
+    target_words=STANDBY_WORDS,
     price={"takeover-time": "until a node led again", "dual-leader-time": "with two primaries"},
     options=NoPartitionOptions,
     leader_event="became_leader",

@@ -31,6 +31,7 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
+    STANDBY_WORDS,
     AlwaysAnswering,
     Duration,
     Interval,
@@ -460,6 +461,8 @@ PRIMARY_BACKUP = Pattern(
     roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
+    failover_group=lambda placement: placement["server"][:2],
+    target_words=STANDBY_WORDS,
     price={"takeover-time": "until a node led again"},
     options=PrimaryBackupOptions,
     leader_event="became_leader",

@@ -626,6 +626,7 @@ MESSAGE_TRANSACTION = Pattern(
         End: "the producer tells the broker: {outcome}",
         Deliver: "the broker delivers the message",
     },
+    target_words={"participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer half done, until it was delivered",
         "fractured-reads": "of the audits saw half a transfer",

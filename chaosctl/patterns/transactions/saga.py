@@ -368,6 +368,7 @@ SAGA = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer half done, between its steps",
         "fractured-reads": "of the audits saw half a transfer",

@@ -456,6 +456,7 @@ TCC = Pattern(
         Cancelled: "releases its reservation",
         EmptyRollback: "has nothing to release, and bars a late Try",
     },
+    target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     price={"in-doubt-time": "with money reserved, but no row locked"},
     options=TccOptions,
     placement=place_roles,

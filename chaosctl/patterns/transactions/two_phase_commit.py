@@ -653,6 +653,7 @@ TWO_PHASE_COMMIT = Pattern(
         BranchCommitted: "commits, and releases its locks",
         Aborted: "rolls back, and releases its locks",
     },
+    target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     price={"in-doubt-time": "with rows locked in doubt"},
     options=TwoPhaseCommitOptions,
     placement=place_roles,

@@ -105,7 +105,7 @@ def threshold_name(threshold: ThresholdResult) -> str:
 def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
     unit = unit_of(run, threshold.metric)
-    required = f"threshold: {format_bounds(threshold.min, threshold.max, unit)}"
+    required = f"threshold: {format_bounds(threshold.min, threshold.max, unit, strict=threshold.strict)}"
     if threshold.value is None:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
     value = join_nonempty(" ", format_measured(threshold, unit), time_share_words(run, threshold.metric))

@@ -75,7 +75,7 @@ class _Answer:
         """Return a sentence for each threshold and check that fails anywhere, beginning at the low end."""
         failures = []
         for threshold in self._thresholds:
-            bounds = format_bounds(threshold["min"], threshold["max"], threshold["unit"])
+            bounds = format_bounds(threshold["min"], threshold["max"], threshold["unit"], strict=threshold["strict"])
             missed = join_nonempty(" of ", f"{threshold_name(threshold)} misses its threshold", bounds)
             failures.append((missed, threshold["missed"]))
         for check, counts in self._failed_checks().items():

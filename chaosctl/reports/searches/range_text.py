@@ -43,6 +43,7 @@ class Plot(NamedTuple):
     points: list[tuple[TriedValue, ColumnValue]]
     min: float | None = None
     max: float | None = None
+    strict: bool = False
 
     @property
     def bounds(self) -> list[float]:
@@ -56,7 +57,9 @@ class Plot(NamedTuple):
 
     @property
     def title(self) -> str:
-        threshold = f"threshold: {format_bounds(self.min, self.max, self.unit)}" if self.bounds else ""
+        threshold = (
+            f"threshold: {format_bounds(self.min, self.max, self.unit, strict=self.strict)}" if self.bounds else ""
+        )
         return join_nonempty(", ", self.name + " (log scale)" * self.axis.is_logarithmic, threshold)
 
 
@@ -91,11 +94,14 @@ def plots(document: CompareDocument) -> list[Plot]:
     """Return a plot for each threshold and each `--metric`. If there are none, return those of the usual metrics."""
     tried, thresholds = document["range"]["values"], document["range"]["thresholds"]
 
-    def plot_of(metric: ComparedMetric, name: str, *bounds: float | None) -> Plot:
+    def plot_of(metric: ComparedMetric, name: str) -> Plot:
         values = [(each, metric["values"][each["column"]]) for each in tried if each["column"] is not None]
-        return Plot(name, metric["unit"], [(each, value) for each, value in values if value], *bounds)
+        return Plot(name, metric["unit"], [(each, value) for each, value in values if value])
 
-    found = [plot_of(each, threshold_name(each), each["min"], each["max"]) for each in thresholds]
+    found = []
+    for threshold in thresholds:
+        plot = plot_of(threshold, threshold_name(threshold))
+        found.append(plot._replace(min=threshold["min"], max=threshold["max"], strict=threshold["strict"]))
     names = document["named_metrics"] or ([] if thresholds else [*USUAL_METRICS, *document["highlight"]])
     of_whole_run = {
         each["metric"]: each for each in document["metrics"] if each["phase"] == "all" and not each["slice"]

@@ -4,13 +4,14 @@ No node took over from n1. This standby waits for an operator's command "promote
 "partition" met no open decision: the value was chosen before, and nodes answer with it from memory.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.history.choices import was_chosen_before
+from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.support.text import abbreviate
 
@@ -23,7 +24,7 @@ def why_no_takeover(run: StoredRun) -> Iterator[str]:
     info = run.recording.info
     for fault in Phases.of(run.recording).faults:
         leader = _unreplaced_leader(run.recording, fault)
-        if leader and (reason := info.why_no_takeover or _why_no_election(info, leader)):
+        if leader and (reason := info.why_no_takeover or _why_no_election(run.recording, fault, leader)):
             yield f"No node took over from {leader}. {reason}"
             return
 
@@ -42,15 +43,28 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
     """Return the leader that this fault has crashed or cut off, if no other node led before its end."""
     terms = [term for term in terms_of(recording) if term.start_ns < fault.end_ns and fault.start_ns <= term.end_ns]
     leaders = {term.node for term in terms}
-    if len(leaders) != 1:
+    if len(leaders) != 1 or not fault.row.fault.silences_node:
         return ""
     leader = leaders.pop()
-    is_hit = leader in fault.row.targets or any(leader in cut for cut in fault.row.cuts)
-    return leader if is_hit else ""
+    if not fault.row.cuts:
+        return leader if leader in fault.row.targets else ""
+    reached = _reached_by(leader, recording.info.nodes, fault)
+    return leader if 2 * len(reached) <= len(recording.info.nodes) else ""
 
 
-def _why_no_election(info: RunInfo, leader: str) -> str:
-    others = set(info.members) - {leader}
-    if not info.has_quorum or info.election_quorum is None or len(others) >= info.election_quorum:
+def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
+    """Return a sentence if too few voters could reach each other at the end of a fault."""
+    info = recording.info
+    voters = set(info.members) - {leader} - nodes_down_at(recording, fault.end_ns - 1)
+    if not fault.row.cuts:
+        voters.difference_update(fault.row.targets)
+    votes = max((len(_reached_by(voter, voters, fault)) for voter in voters), default=0)
+    if votes >= info.takeover_quorum:
         return ""
-    return f"A new leader needs {info.election_quorum} of {len(info.members)} votes, so no voter may fail."
+    return f"A new leader needs {info.takeover_quorum} of {len(info.members)} votes, but could get only {votes}."
+
+
+def _reached_by(node: str, nodes: Iterable[str], fault: FaultPeriod) -> set[str]:
+    """Return those of the nodes with which this one can talk in both directions, including itself."""
+    cuts = [set(cut) for cut in fault.row.cuts]
+    return {other for other in nodes if {node, other} not in cuts}

@@ -166,5 +166,5 @@ def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
         number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
         time_share_words(run, threshold.metric),
     )
-    allowed = format_bounds(threshold.min, threshold.max, unit)
+    allowed = format_bounds(threshold.min, threshold.max, unit, strict=threshold.strict)
     return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."

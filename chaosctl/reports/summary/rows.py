@@ -18,6 +18,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.choices import SINGLE_DECREE_WORKLOAD
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -93,7 +94,7 @@ def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult,
     words = run.recording.info.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
-        limits = format_bounds(measured.min, measured.max, unit_of(run, name))
+        limits = format_bounds(measured.min, measured.max, unit_of(run, name), strict=measured.strict)
         return Row(printable(name), value, f"threshold: {limits}", measured.result)
 
     if run.verdict and run.verdict.disturbance and depends_on_time(name):
@@ -260,5 +261,7 @@ def _load(run: StoredRun) -> Iterator[Row]:
         yield Row("load", f"a script of {count_text(availability.samples, 'operation')}")
     if info.default_rate:
         yield Row("load", f"default rate {info.default_rate:g}/s")
+    if info.workload == SINGLE_DECREE_WORKLOAD and (start_s := info.workload_options.get("start")):
+        yield Row("load", f"proposals begin at {start_s:g} s", "workload.options.start")
     if info.client_kind == "pinned":
         yield Row("load", CLIENT_KINDS["pinned"], "they never try another node")

@@ -160,13 +160,16 @@ def format_ratio(ratio: float) -> str:
     return f"{round(100 * (ratio - 1), 1):+zg} %"
 
 
-def format_bounds(minimum: float | None, maximum: float | None, unit: str) -> str:
-    """Return what a threshold asks for: "at least 95 %", "at most 1 s"."""
+def format_bounds(minimum: float | None, maximum: float | None, unit: str, *, strict: bool = False) -> str:
+    """Return what a threshold asks for: "at least 95 %", "below 1 s", "exactly 0"."""
+    if minimum is not None and minimum == maximum:
+        return f"exactly {format_bound(minimum, unit)}"
+    above, below = ("above", "below") if strict else ("at least", "at most")
     bounds = []
     if minimum is not None:
-        bounds.append(f"at least {format_bound(minimum, unit)}")
+        bounds.append(f"{above} {format_bound(minimum, unit)}")
     if maximum is not None:
-        bounds.append(f"at most {format_bound(maximum, unit)}")
+        bounds.append(f"{below} {format_bound(maximum, unit)}")
     return " and ".join(bounds)
 
 

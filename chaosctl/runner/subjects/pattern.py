@@ -209,6 +209,10 @@ class PatternSubject(Subject):
 
     # What it tells the recording.
 
+    def failover_group(self) -> tuple[str, ...]:
+        group_of = self.pattern.failover_group
+        return tuple(group_of(self.placement)) if group_of else ()
+
     def voters(self) -> tuple[str, ...]:
         role = self.pattern.quorum_role
         return self.placement[role] if role else self.nodes
@@ -235,11 +239,15 @@ class PatternSubject(Subject):
         return self._with_vocabulary(self._with_quorums(info, options))
 
     def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
+        if self.pattern.takeover_quorum:
+            info = replace(info, takeover_quorum=self.pattern.takeover_quorum(len(info.members)))
         if self.pattern.quorum is None:
             return info
         election_quorum, quorum = options.quorums(self.pattern.quorum(len(info.members)))
         # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
         can_exclude = options.uses_quorum() and election_quorum + quorum > len(info.members)
+        if can_exclude:
+            info = replace(info, takeover_quorum=election_quorum)
         return replace(info, quorum=quorum, election_quorum=election_quorum, ignores_quorum=not can_exclude)
 
     def _with_vocabulary(self, info: RunInfo) -> RunInfo:

@@ -172,13 +172,12 @@ def _reason(error: BadInput) -> str:
 def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThreshold:
     """Summarise the threshold at this position of the file, with the values by which each run has judged it."""
     threshold, *others = (column.experiment.expect.thresholds[position] for column in columns)
-    values = []
+    is_min_varied = any(other.min != threshold.min for other in others)
+    is_max_varied = any(other.max != threshold.max for other in others)
+    values, missed = [], []
     for column in columns:
-        judged = {seed: result.thresholds[position] for seed, result in column.results.items() if result.thresholds}
-        measured = {seed: each.value for seed, each in judged.items() if each.value is not None and each.samples}
-        at_most = measured | {seed: math.inf for seed in measured if judged[seed].is_lower_bound}
-        upper_bound = median([each.bounds[1] for each in judged.values() if each.bounds] or [0])
-        values.append(_summarize_values(Values(measured, at_most, upper_bound)))
+        values.append(_summarize_values(_judged_values(position, column)))
+        missed.append(sum(position in result.missed_thresholds for result in column.results.values()))
 
     definition = load(threshold.metric)
     region = threshold.region and REGION_PREFIX + threshold.region
@@ -190,10 +189,26 @@ def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThre
         "unit": definition.unit,
         "better": definition.better,
         "values": values,
-        "min": threshold.min if all(other.min == threshold.min for other in others) else None,
-        "max": threshold.max if all(other.max == threshold.max for other in others) else None,
-        "missed": [sum(position in each.missed_thresholds for each in column.results.values()) for column in columns],
+        "min": None if is_min_varied else threshold.min,
+        "max": None if is_max_varied else threshold.max,
+        "strict": threshold.strict,
+        "missed": missed,
     }
+
+
+def _judged_values(position: int, column: Column) -> Values:
+    """Return the value by which each seed has judged the threshold at this position."""
+    measured, at_most, upper_bounds = {}, {}, []
+    for seed, result in column.results.items():
+        if not result.thresholds:
+            continue
+        judged = result.thresholds[position]
+        if judged.value is not None and judged.samples:
+            measured[seed] = judged.value
+            at_most[seed] = math.inf if judged.is_lower_bound else judged.value
+        if judged.bounds:
+            upper_bounds.append(judged.bounds[1])
+    return Values(measured, at_most, median(upper_bounds or [0]))
 
 
 def _compare_metrics(columns: Sequence[Column], *, is_rated: bool) -> list[ComparedMetric]:

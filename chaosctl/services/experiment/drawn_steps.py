@@ -118,7 +118,7 @@ def _candidates(
             if len(replicas) > 1 and not (service.stub or service.leave_out):
                 cluster = _Replicas(replicas, random, is_alone=False)
                 others += cluster.crashes()
-                others += [*cluster.network_faults(), *cluster.combinations()] if has_peers(service) else []
+                others += [*cluster.network_faults(), *cluster.combinations()] if has_peers(system, name) else []
     elif len(nodes) > 1:
         cluster = _Replicas(nodes, random, is_alone=True)
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]

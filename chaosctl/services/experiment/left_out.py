@@ -81,7 +81,9 @@ def own_clusters(experiment: ServiceExperiment) -> list[str]:
     return [
         name
         for name, service in programs.items()
-        if has_peers(service) and service.start and not (service.stub or service.leave_out or service.container)
+        if has_peers(experiment.system, name)
+        and service.start
+        and not (service.stub or service.leave_out or service.container)
     ]
 
 
@@ -95,7 +97,7 @@ def _of_application(experiment: ServiceExperiment) -> dict[str, str]:
     for name, service in experiment.system.services.items():
         if service.leave_out:
             reasons[f"faults of {name}"] = _LEAVE_OUT
-        elif has_peers(service) and name not in own_clusters(experiment):
+        elif has_peers(experiment.system, name) and name not in own_clusters(experiment):
             reasons[f"faults between the replicas of {name}"] = ONLY_BETWEEN_SERVICES
     if transport_of(experiment) == "packets":
         reasons["burst"] = _NEEDS_STREAMS

@@ -198,6 +198,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     type: str | None = None
     min: float | None = None
     max: float | None = None
+    strict: bool = False
     value: float | None = None
     is_lower_bound: bool = False
     bounds: list[float] = []

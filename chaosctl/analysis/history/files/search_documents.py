@@ -333,6 +333,7 @@ class ComparedThreshold(ComparedMetric):
 
     min: float | None
     max: float | None
+    strict: bool
     missed: list[int]
     """For each column, the number of seeds that missed it."""
 

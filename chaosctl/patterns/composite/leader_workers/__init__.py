@@ -18,7 +18,7 @@ arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py 
 """
 
 from chaosctl.node.challenge import Challenge
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, STANDBY_WORDS, AlwaysAnswering, Pattern, Placement, Variants, majority
 from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.composite.leader_workers.protocol import Assign, Done, LeaderWorkersOptions
 from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
@@ -50,7 +50,9 @@ LEADER_WORKERS = Pattern(
         Assign: "the leader assigns a task to a worker",
         Done: "the worker reports task {held.task} done",
     },
-    price={"takeover-time": "until a node led again", "tasks-repeated": "of tasks that had run before"},
+    failover_group=lambda placement: placement["supervisor"],
+    target_words=STANDBY_WORDS,
+    price={"takeover-time": "until a node led again", "tasks-repeated": ""},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",
@@ -64,6 +66,8 @@ LEADER_WORKERS = Pattern(
         "system.options.batch": [1, 4],
         "system.options.assign_cost": ["0s", "2ms"],
     },
+    takeover_quorum=majority,
+    quorum_role="arbiter",
     serving_role="arbiter",
     game=(
         "system.nodes=4",

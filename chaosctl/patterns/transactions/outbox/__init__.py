@@ -55,6 +55,7 @@ OUTBOX = Pattern(
         Compensated: "has compensated its step",
         Delivered: "confirmed: the sender can stop sending it",
     },
+    target_words={"participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer half done, until it was relayed",
         "fractured-reads": "of the audits saw half a transfer",

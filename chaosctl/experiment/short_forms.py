@@ -1,0 +1,161 @@
+"""Writes out the short forms of a parsed file, so that later code knows only the long ones.
+
+    thresholds = ["downtime < 500ms"]    { metric = "downtime", max = "500ms", strict = true }
+    roles = { worker = 3 }               nodes = 5, and worker = ["n3", "n4", "n5"]
+    target = "coordinator"               target = "transaction-manager"
+
+A fault writes out its own short forms, such as `jitter`, in `FaultTable.written_out`.
+"""
+
+import re
+from collections.abc import Mapping
+
+from chaosctl.experiment.model import DEFAULT_NODES, MAX_NODES
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.values import TomlTable, children
+from chaosctl.node.pattern import Pattern, Placement
+
+# Thresholds.
+
+THRESHOLD_SYNTAX = r"^\s*([^<>=!\s]+)\s*(<=|>=|==|<|>)\s*(-?[0-9.]+\s*[a-z%]*)\s*$"
+
+KEYS_BY_OPERATOR = {"<": ("max",), "<=": ("max",), ">": ("min",), ">=": ("min",), "==": ("min", "max")}
+
+
+class BareNumber(float):
+    """A bound that a text has without a unit. In k6, "latency < 500" means milliseconds, so we never guess one."""
+
+
+def write_out_thresholds(data: TomlTable) -> None:
+    """Replace each threshold that is a valid text by its table. `convert_thresholds` reports the other texts."""
+    expect = data.get("expect")
+    thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
+    if not isinstance(thresholds, list):
+        return
+    for number, text in enumerate(thresholds):
+        if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text)):
+            thresholds[number] = _threshold_table(*parts.groups())
+
+
+def _threshold_table(metric: str, operator: str, bound: str) -> TomlTable:
+    table: TomlTable = {"metric": metric}
+    for key in KEYS_BY_OPERATOR[operator]:
+        try:
+            table[key] = BareNumber(bound)
+        except ValueError:
+            table[key] = bound
+    if operator in ("<", ">"):
+        table["strict"] = True
+    return table
+
+
+# The field's words for targets.
+
+KEYS_WITH_NODES = ("target", "from", "to", "groups", "node", "random")
+TABLES_WITH_NODES = ("when", "until", "match")
+
+
+def write_out_targets(data: TomlTable, pattern: Pattern) -> None:
+    """Replace the pattern's `target_words` in the faults and links. A node or a region of that name comes first."""
+    system, network = dict(children(data.get("system"))), dict(children(data.get("network")))
+    own_names = [name for _, name in children(system.get("nodes"))]
+    own_names += [name for name, _ in children(network.get("regions"))]
+    words = {word: name for word, name in pattern.target_words.items() if word not in own_names}
+    _replace_words(data.get("faults"), words)
+    _replace_words(network.get("links"), words)
+
+
+def _replace_words(value: object, words: Mapping[str, str]) -> object:
+    """Return a name with its replacement, and change a list or a table in place."""
+    if isinstance(value, str):
+        return words.get(value, value)
+    if isinstance(value, list):
+        value[:] = [_replace_words(item, words) for item in value]
+    elif isinstance(value, dict):
+        for key in value.keys() & {*KEYS_WITH_NODES, *TABLES_WITH_NODES}:
+            value[key] = _replace_words(value[key], words)
+    return value
+
+
+# Counts of roles.
+
+
+def write_out_role_counts(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
+    """Replace each count in `roles` by a list of nodes, and add `nodes` if the file leaves it open."""
+    roles = system.get("roles")
+    if not isinstance(roles, dict):
+        return
+    counts = {role: count for role, count in roles.items() if type(count) is int and role in pattern.roles}
+    if not counts:
+        return
+    for role in counts:
+        del roles[role]
+    listed = {role: list(map(str, hosts)) for role, hosts in roles.items() if isinstance(hosts, list)}
+
+    size = _size_for(pattern, counts, listed)
+    nodes = _node_names(system.get("nodes", size))
+    if placement := _place_counts(pattern, nodes, counts, listed):
+        system.setdefault("nodes", size)
+        roles |= placement
+    elif size:
+        diagnostics.add(("system", "nodes"), f"does not fit the counts of the roles. Write nodes = {size}.")
+    else:
+        wanted = " and ".join(f"{count} with the role {role}" for role, count in counts.items())
+        problem = f"no cluster of {pattern.name} has {wanted}. See: chaosctl list patterns {pattern.name}"
+        diagnostics.add(("system", "roles"), problem, at_key=True)
+
+
+def _size_for(pattern: Pattern, counts: dict[str, int], listed: Placement) -> int:
+    """Return the number of nodes that these counts need, or 0. If possible, counted roles do not share a node."""
+    preferred = min(max(DEFAULT_NODES, sum(counts.values())), MAX_NODES)
+    for size in (*range(preferred, MAX_NODES + 1), *range(preferred - 1, 0, -1)):
+        if _place_counts(pattern, _node_names(size), counts, listed):
+            return size
+    return 0
+
+
+def _node_names(nodes: object) -> list[str]:
+    if type(nodes) is int:
+        return [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))]
+    return [str(name) for _, name in children(nodes)]
+
+
+def _place_counts(pattern: Pattern, nodes: list[str], counts: dict[str, int], listed: Placement) -> Placement:
+    """Return the lists of nodes that replace the counts, or an empty dict if this cluster cannot have them.
+
+    A role takes its default nodes first. If it needs more, it takes them from the roles that it runs apart from.
+    """
+    if not nodes:
+        return {}
+    chosen: Placement = {}
+    taken: set[str] = set()
+    default = pattern.place(nodes, listed)
+    for role in sorted(counts, key=lambda role: len(default.get(role, ()))):  # The role with the least choice first.
+        current = pattern.place(nodes, listed | chosen)
+        hosts = current.get(role, [])
+        candidates = sorted(nodes, key=lambda node: (node not in hosts, node in taken))
+        chosen[role] = sorted(candidates[: counts[role]], key=nodes.index)
+        taken.update(chosen[role])
+        for other, theirs in current.items():
+            is_apart = set(theirs).isdisjoint(hosts) and other not in listed
+            if is_apart and not set(theirs).isdisjoint(chosen[role]):
+                chosen[other] = [node for node in theirs if node not in chosen[role]]
+    if _is_usable(pattern, nodes, pattern.place(nodes, listed | chosen), counts, listed):
+        return chosen
+    return {}
+
+
+def _is_usable(
+    pattern: Pattern, nodes: list[str], placement: Placement, counts: dict[str, int], listed: Placement
+) -> bool:
+    """Return whether all counts are met, every node has a role, and no other role has had to give up its nodes."""
+    if any(len(placement[role]) != count for role, count in counts.items()):
+        return False
+    if any(pattern.placement_errors(nodes, placement)) or set(nodes) != set().union(*placement.values()):
+        return False
+    for role, usual in pattern.place(_node_names(DEFAULT_NODES), {}).items():
+        is_open = role not in (*counts, *listed, *pattern.colocated_with)
+        has_own_nodes = len(usual) < DEFAULT_NODES
+        if is_open and has_own_nodes and len(placement[role]) < len(usual):
+            return False
+    return True
