@@ -110,7 +110,12 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
 
     for key, count in list(roles.items()):
         if key not in pattern.roles and type(count) is int:
-            diagnostics.add(("system", "roles", key), unknown_name_text("role", key, list(pattern.roles)), at_key=True)
+            problem = unknown_name_text("role", key, list(pattern.roles))
+            if len(pattern.roles) == 1:
+                problem = (
+                    f"all nodes of {pattern.name} have the same role. Remove `roles`, and set `nodes` to their number."
+                )
+            diagnostics.add(("system", "roles", key), problem, at_key=True)
             del roles[key]
 
 
@@ -214,7 +219,7 @@ def _correct_fault_keys(fault: TomlTable, path: KeyPath, catalogue: Catalogue, d
 
 def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
     """Return the keys that say what this key of a fault means in other tools, or an empty table."""
-    match key, fault[key], fault:
+    match key.replace("-", "_"), fault[key], fault:
         case "end" | "until" | "heal_at" | "restart_at" | "end_at", str(end), _ if "duration" not in fault:
             length = _time_between(_value_of(fault, "at"), end)
             return {"duration": length} if length else {}
@@ -222,6 +227,8 @@ def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
             return {"when": {"message": message}}
         case "count", int(count), {"target": str(target)} if 1 <= count <= MAX_NODES and not _repeats(fault):
             return _some_of(target, count)
+        case "target", {"random": str(role), "count": int(count)}, _ if 1 <= count <= MAX_NODES:
+            return _some_of(role, count)
         case ("direction", "to" | "out" | "outbound", _) | ("one_way" | "oneway", True, _):  # "to" is Chaos Mesh's.
             return _one_way(fault.get("groups"), "from", "to")
         case "direction", "from" | "in" | "inbound", _:
@@ -270,16 +277,13 @@ def _correct_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diag
         elif key not in ("thresholds", "verdict", "violates", "checks"):
             found["expect", key] = {key: value}
 
+    has_header = any(re.match(r"\s*(\[expect\]|expect\s*=)", line) for line in diagnostics.lines)  # No dotted key then.
     for path, limits in found.items():
         thresholds = _as_thresholds(limits, catalogue.dimensions_by_metric())
         if not thresholds and len(path) > 1:
             continue  # Any other key of [expect].
         del (expect if len(path) > 1 else data)[str(path[-1])]
-        place = (
-            "thresholds in [expect]"
-            if ("expect",) in diagnostics.positions.keys
-            else "expect.thresholds at the top of the file"
-        )
+        place = "thresholds in [expect]" if has_header else "expect.thresholds at the top of the file"
         hint = f'List them as {place}, such as ["downtime < 500ms"].'
         if thresholds:
             hint = f"Remove this, and add {toml_text(thresholds)} to {place}."

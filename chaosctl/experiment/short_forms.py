@@ -108,7 +108,8 @@ def write_out_role_counts(system: TomlTable, pattern: Pattern, diagnostics: Diag
 def _size_for(pattern: Pattern, counts: dict[str, int], listed: Placement) -> int:
     """Return the number of nodes that these counts need, or 0. If possible, counted roles do not share a node."""
     preferred = min(max(DEFAULT_NODES, sum(counts.values())), MAX_NODES)
-    for size in (*range(preferred, MAX_NODES + 1), *range(preferred - 1, 0, -1)):
+    sizes: list[int] = [*range(preferred, MAX_NODES + 1), *range(preferred - 1, 0, -1)]
+    for size in sizes:
         if _place_counts(pattern, _node_names(size), counts, listed):
             return size
     return 0

@@ -2,7 +2,6 @@
 
 import difflib
 import os
-import re
 from collections.abc import Collection, Iterable, Sequence
 
 from chaosctl.experiment.values import short_toml_text
@@ -13,7 +12,7 @@ MIN_SIMILARITY = 0.65
 MIN_SUBSTRING_CHARS = 3
 """A shorter word is part of a name only by chance."""
 
-CHARS_PER_TYPO = 8
+CHARS_PER_TYPO = 7
 """A word of this length may have a second typo."""
 
 MAX_LISTED_NAMES = 48
@@ -59,7 +58,9 @@ SYNONYMS = {
     "latency-p50": "p50 p50-latency median-latency",
     "latency-p95": "p95 p95-latency",
     "latency-p99": "p99 p99-latency tail-latency",
-    "convergence-time": "replication-lag",
+    "convergence-time": "replication-lag catch-up-time",
+    "in-doubt-time": "blocked-time blocking-time lock-time",
+    "time-to-chosen": "decision-time",
     # Checks, and stems of experiments.
     "single-effect": "exactly-once idempotency",
     "no-dedup": "exactly-once idempotency deduplication",
@@ -129,13 +130,17 @@ def nearest_name(word: str, names: Iterable[str]) -> str | None:
     if len(word) < MIN_SUBSTRING_CHARS:
         return None
 
-    candidates = [name for name in originals if re.findall(r"\d", name) == re.findall(r"\d", word)]
+    candidates = [name for name in originals if _digits(name) == _digits(word)]
     matches = [name for name in candidates if _is_typo(word, name, typos=1)]
     if not matches and len(word) >= CHARS_PER_TYPO:
         matches = [name for name in candidates if _is_typo(word, name, typos=2)]
     if not matches:
         matches = [name for name in candidates if name.startswith(word)]
     return originals[matches[0]] if len(matches) == 1 else None
+
+
+def _digits(word: str) -> list[str]:
+    return sorted(filter(str.isdigit, word))
 
 
 def _is_typo(word: str, name: str, typos: int) -> bool:

@@ -114,7 +114,11 @@ class Partition(Fault):
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
-        if (self.groups is None) == (self.shape is None):
+        if self.groups is not None and self.shape is not None:
+            yield Contradiction(
+                "groups", "does not go with `shape`, whose nodes are in `target`, or in `from` and `to`."
+            )
+        if self.groups is None and self.shape is None:
             yield Contradiction("", 'a partition needs either `groups` or a `shape`, such as "isolate".')
         has_ends = self.source is not None or self.dest is not None
         if has_ends != (self.shape == "one-way") and self.shape != "link":

@@ -28,8 +28,10 @@ SCRIPT_SLOWDOWN = 4.0
 """A script tolerates a stall of only 5 ms, and even on an idle machine a node that starts causes a longer one."""
 
 MAX_NODES_PER_CORE = 4
-CROWDED_SLOWDOWN = 3.0
 """A broadcast wakes all nodes at once. With nine on two cores, their turns split votes even without saturation."""
+
+EASY_NODES_PER_CORE = 1.5
+"""A larger cluster is slowed down until it is as light as this."""
 
 SATURATION_POLL_S = 0.1
 
@@ -80,7 +82,8 @@ def slowdown_to_start(plan: Plan) -> float:
     shortest_timer_s, stall, latency_s, _ = plan.tolerance
     slowdown = choose_slowdown(stall.seconds, shortest_timer_s, latency_s, len(plan.subject.nodes))
     if _is_crowded(plan):
-        slowdown = max(slowdown, CROWDED_SLOWDOWN)
+        needed = round(len(plan.subject.nodes) / core_count() / EASY_NODES_PER_CORE)
+        slowdown = max(slowdown, min(needed, MAX_AUTO_SLOWDOWN))
     if plan.experiment.workload.script:
         slowdown = max(slowdown, SCRIPT_SLOWDOWN)
     return slowdown

@@ -111,7 +111,7 @@ def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
     ("kind", "keys", "message"),
     [
         ("rase", KEYS["race"], 'unknown trial "rase". Did you mean "race"'),
-        ("reset", f'{AT_JOB}, until = "timeout"', "belongs to hold and race.*chaosctl list trials reset"),
+        ("reset", f'{AT_JOB}, until = "timeout"', "belongs to hold and race. Valid: kind"),
         ("reset", f'{AT_JOB}, at = "1s"', 'unknown key "at"'),
         ("reset", 'when = { event = "a", message = "b" }', 'unknown key "event"'),
         ("reset", 'when = { from = "apy", message = "a" }', 'Did you mean "api"'),

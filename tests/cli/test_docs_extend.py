@@ -107,7 +107,7 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
 
 def test_clients_ask_only_the_serving_role_wherever_it_is_placed(repository):
     changes = {"system.pattern": "relay.py", "faults": [], "duration": "200ms", "grace": "200ms"}
-    for roles, front in (({}, "n1"), ({"front": ["n3"]}, "n3")):
+    for roles, front in (({}, "n1"), ({"front": ["n3"], "worker": ["n1", "n2"]}, "n3")):
         result = simulate(repository / "turns.toml", changes | {"system.roles": roles})
         assert result.verdict == "pass", result.why
         assert {row.node for row in result.history} == {front}

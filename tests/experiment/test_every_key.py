@@ -207,7 +207,15 @@ EFFECTS = [
     *effects(
         *(
             f"expect.thresholds[0].{each}"
-            for each in ("metric=latency-max", "phase=before", "side=minority", "f=read", "min=1ms", "max=2s")
+            for each in (
+                "metric=latency-max",
+                "phase=before",
+                "side=minority",
+                "f=read",
+                "min=1ms",
+                "max=2s",
+                "strict=true",
+            )
         ),
         given=(SPLIT, THRESHOLD),
     ),
@@ -275,6 +283,7 @@ EFFECTS = [
         *(f"match.{each}" for each in ("message=write", "from=c1", "to=n1", "nth=2", "count=2")),
     ),
     *of_fault(f'kind = "delay", {AT}, duration = "200ms"', "amount=5ms", "latency=5ms"),
+    *of_fault(f'kind = "delay", {AT}, amount = "5ms"', "jitter=2ms"),
     *of_fault(f'kind = "duplicate", {AT}', "probability=0.5"),
     *of_fault(f'kind = "reorder", {AT}', "probability=0.1", "window=20ms"),
     *of_fault(f'kind = "bandwidth", {AT}, bytes_per_second = 10_000', "bytes_per_second=5_000"),

@@ -3,16 +3,17 @@
 import re
 
 import pytest
+import tomli
 
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 from tests.conftest import SHORT_PAXOS, plan_of
 
 HEAD = 'name = "x"\nduration = "2s"\n[system]\n'
-FAULT = 'pattern = "raft"\n[[faults]]\nat = "1s"\n'
 
 
 def errors_of(text):
@@ -21,43 +22,115 @@ def errors_of(text):
     return raised.value.diagnostics
 
 
-@pytest.mark.parametrize(
-    "body",
-    [
-        'pattern = "2pc"',
-        'pattern = "local-message-table"',
-        'pattern = "BASE"',
-        FAULT + 'kind = "delay"\ndelay = "300ms"',
-        FAULT + 'type = "crash"\nnode = "n1"',
-        FAULT + 'kind = "drop"\nrate = 0.3',
-        FAULT + 'kind = "partition"\nshape = "isolate"\nnodes = ["n1"]\nheal_after = "500ms"',
-        'pattern = "raft"\n[[expect.thresholds]]\nmetric = "outage"\nmax = "500ms"',
-    ],
-)
-def test_line_that_an_error_gives_replaces_the_wrong_one(body):
-    lines = (HEAD + body).splitlines()
-    for error in errors_of(HEAD + body):
-        lines[error.line - 1] = re.fullmatch(r".* Write (.*)\.", error.what)[1]
-    load("\n".join(lines), catalogue())
+def follow(text):
+    """Return the file after one round in which a user does what each message says, and nothing else."""
+    lines = text.splitlines()
+    top = []
+    for error in errors_of(text):
+        if written := re.search(r"Write (.*?)(?:, and remove (\w+))?\.$", error.what):
+            lines[error.line - 1] = written[1].replace(" and ", "\n")
+            lines = ["" if line.startswith(f"{written[2]} =") else line for line in lines]
+        elif added := re.search(r"Remove this, and add (.*) to expect.thresholds at the top", error.what):
+            lines[error.line - 1] = ""
+            top.append(f"expect.thresholds = {added[1]}")
+        else:
+            wrong, right = re.search(r'unknown \w+ "(.*?)"\. Did you mean "(.*)"\?', error.what).groups()
+            lines[error.line - 1] = lines[error.line - 1].replace(wrong, right)
+    return "\n".join([*top, *lines])
 
 
-@pytest.mark.parametrize("table", ["", "[system.options]\n", "[system.roles]\n"])
+def system(keys):
+    return HEAD + keys.replace("; ", "\n")
+
+
+def fault(keys, pattern="raft"):
+    return system(f'pattern = "{pattern}"; [[faults]]; at = "1s"; {keys}')
+
+
+def top(line):
+    return f"{line}\n" + system('pattern = "raft"')
+
+
+GROUPS = 'kind = "partition"; groups = [["leader"], ["rest"]]'
+ONE_WAY = 'kind = "partition"; shape = "one-way"; from = ["leader"]; to = ["rest"]'
+
+MEANINGS = [
+    (system('pattern = "2pc"; participants = 3'), system('pattern = "two-phase-commit"; roles.resource-manager = 3')),
+    (system('pattern = "paxos"; proposers = 2'), system('pattern = "paxos"; roles.proposer = 2')),
+    (system('pattern = "cp-store"; ndoes = 5'), system('pattern = "multi-paxos"; nodes = 5')),
+    (system('pattern = "cold-standby"'), system('pattern = "leader-workers"; options.standby = "cold"')),
+    (system('pattern = "election"; algorithm = "ring"'), system('pattern = "ring"')),
+    (system('pattern = "lease"; ttl = "1s"'), system('pattern = "lease"; options.duration = "1s"')),
+    (
+        system('pattern = "master-slave"; replication = "async"'),
+        system('pattern = "primary-backup"; options.mode = "asynchronous"'),
+    ),
+    (
+        system('pattern = "tcc"; nodes = 3; roles.resource-manager = 4'),
+        system('pattern = "tcc"; roles.resource-manager = 4'),
+    ),
+    (fault('type = "kill"; node = "n1"'), fault('kind = "crash"; target = "n1"')),
+    (fault('kind = "restart"; target = "n1"'), fault('kind = "crash"; target = "n1"; duration = "500ms"')),
+    (fault('kind = "isolate"; nodes = ["n1"]'), fault('kind = "partition"; shape = "isolate"; target = ["n1"]')),
+    (fault('kind = "drop"; percent = 1'), fault('kind = "loss"; probability = 0.01')),
+    (fault('kind = "slow"; delay_ms = 30'), fault('kind = "delay"; amount = "30ms"')),
+    (fault(f'{GROUPS}; end = "1.5s"'), fault(f'{GROUPS}; duration = "500ms"')),
+    (fault(f'{GROUPS}; interval = "100ms"; repeat = 5'), fault(f'{GROUPS}; every = "100ms"; count = 5')),
+    (fault(f'{GROUPS}; direction = "to"'), fault(ONE_WAY)),
+    (fault(ONE_WAY.replace('shape = "one-way"', "one_way = true")), fault(ONE_WAY)),
+    (fault('kind = "crash"; on = "vote"', "xa"), fault('kind = "crash"; when.message = "vote"', "two-phase-commit")),
+    (
+        top("limits = { availability = 0.9, no_lost_writes = true }"),
+        top('expect.thresholds = ["availability >= 90%", "lost-writes == 0"]'),
+    ),
+    (top('thresholds.latency = ["p(95)<400"]'), top('expect.thresholds = ["latency-p95 < 400ms"]')),
+    (top('expect.max_downtime = "1s"'), top('expect.thresholds = ["downtime <= 1s"]')),
+    (top('expect.thresholds = ["outage < 1s"]'), top('expect.thresholds = ["downtime < 1s"]')),
+]
+
+
+@pytest.mark.parametrize(("guess", "meaning"), MEANINGS, ids=range(len(MEANINGS)))
+def test_one_round_of_hints_gives_the_experiment_that_was_meant(guess, meaning):
+    assert dump(load(follow(guess), catalogue())) == dump(load(meaning, catalogue()))
+
+
+def test_a_restart_after_a_crash_becomes_its_duration():
+    (error,) = errors_of(fault('kind = "crash"; target = "n1"; [[faults]]; kind = "restart"; at = "1.75s"'))
+    assert 'Write duration = "750ms" in faults[0], and remove this fault.' in error.what
+
+
 @pytest.mark.parametrize(
-    ("pattern", "key", "count", "role"),
+    ("guess", "listed"),
     [
-        ("paxos", "proposers", 2, "proposer"),
-        ("paxos", "acceptors", 5, "acceptor"),
-        ("two-phase-commit", "participants", 3, "resource-manager"),
-        ("leader-workers", "workers", 3, "worker"),
+        (system('pattern = "kv-store"'), "eventual"),
+        (system('pattern = "split-brain"; quorum = true'), "rule (majority | none)"),
+        (fault(f"{GROUPS}; duraton = true"), "Valid: kind, target, groups"),
+        (fault('kind = "crash"; target = "n7"'), "n1, n2, n3"),
+        (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),
     ],
 )
-def test_count_of_a_role_gets_the_list_of_its_nodes(table, pattern, key, count, role):
-    head = f'{HEAD}pattern = "{pattern}"\n'
-    (error,) = errors_of(f"{head}{table}{key} = {count}")
-    roles, nodes = re.search(r"Write (.*) under \[system.roles\](?:, and (.*) under \[system\])?", error.what).groups(
-        ""
-    )
-    assert len(load(f"{head}{nodes}\n[system.roles]\n{roles}", catalogue()).system.roles[role]) == count
+def test_a_name_that_is_only_similar_gets_the_valid_ones(guess, listed):
+    (error,) = errors_of(guess)
+    assert listed in error.what
+    assert not re.search("Did you mean|Write", error.what)
+
+
+def test_an_unknown_pattern_or_kind_hides_no_other_mistake():
+    errors = errors_of(fault('kind = "meteor"; node = "n1"; duration = 3', pattern="blockchain"))
+    assert [error.path for error in errors] == [
+        "system.pattern",
+        "faults[0].kind",
+        "faults[0].node",
+        "faults[0].duration",
+    ]
+
+
+@pytest.mark.parametrize("kind", catalogue().faults)
+def test_a_wrong_fault_is_followed_by_a_right_one(kind):
+    *_, last = errors_of(fault(f'kind = "{kind}"; zzz = 1'))
+    keys = tomli.loads("fault = " + last.note.partition(": ")[2])["fault"]
+    example = catalogue().load_fault(kind).model_validate(keys)
+    assert list(example.written_out(node_count=3).contradictions()) == []
 
 
 @pytest.mark.parametrize("name", ["脑裂", "выборы-2", "चुनाव"])

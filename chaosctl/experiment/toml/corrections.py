@@ -11,7 +11,7 @@ A correction counts only if its value is valid for its key. So a hint that a use
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.suggestions import nearest_name, synonym_of
 from chaosctl.experiment.toml.type_hints import literal_strings
 from chaosctl.experiment.values import toml_text
 
@@ -42,6 +42,13 @@ class Correction(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.key} = {toml_text(self.value)}"
+
+    def hint(self, key: str, value: object) -> str:
+        """Return the sentence for a file that has `key = value`. After a typo, only the key has to change."""
+        is_typo = nearest_name(key, [self.key]) and not synonym_of(key, [self.key])
+        if is_typo and value == self.value:
+            return f'Did you mean "{self.key}"?'
+        return f"Write {self}."
 
 
 def correction_of(key: str, value: object, keys: Keys) -> Correction | None:

@@ -13,6 +13,7 @@ from chaosctl.experiment.fault_table import EACH, FaultTable
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import Range, duration_text
+from chaosctl.node.vocabulary import message_types
 
 
 def check_order(scope: Scope) -> None:
@@ -97,11 +98,12 @@ def _after_key_error(scope: Scope, index: int) -> str | None:
 
     predecessor = next((fault for fault in faults if fault.name == after), None)
     if predecessor is None:
+        if scope.pattern and after in message_types(tuple(scope.pattern.roles.values())):
+            return f'"{after}" is a message, and no fault. Write when = {{ message = "{after}" }}.'
         own_name = faults[index].name
         other_names = [fault.name for fault in faults if fault.name is not None and fault.name != own_name]
-        if other_names:
-            return unknown_name_text("fault", after, other_names)
-        return f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'
+        no_names = f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'
+        return unknown_name_text("fault", after, other_names) if other_names else no_names
 
     if cycle := _find_cycle(faults, index):
         names = [str(faults[member].name) for member in cycle]

@@ -39,9 +39,8 @@ def check_options(
         option_path = (*path, key)
         if key not in annotations:
             hint = f"Valid: {keys.listed()}." if annotations else "There is no option."
-            correction = correction_of(key, value, keys)
-            if correction and correction.key not in options:
-                hint = f"Write {correction}."
+            if correction := correction_of(key, value, keys):
+                hint = correction.hint(key, value)
             diagnostics.add(option_path, f"unknown option {short_toml_text(key)}. {hint}{advice}", at_key=True)
             continue
 

@@ -33,7 +33,7 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     diagnostics = scope.diagnostics
     metrics = scope.catalogue.dimensions_by_metric()
     if threshold.metric is not None and threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, list(metrics)))
+        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, _offered_metrics(scope)))
         return
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
@@ -48,6 +48,13 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
         scope.check_region(threshold.region, (*path, "region"))
     for key, reason in _selection_errors(scope, threshold).items():
         diagnostics.add((*path, key), reason)
+
+
+def _offered_metrics(scope: Scope) -> list[str]:
+    """Return the metrics that this experiment can measure, with the price of its pattern first."""
+    price = scope.pattern.price if scope.pattern else {}
+    names = sorted(scope.catalogue.dimensions_by_metric(), key=lambda name: name not in price)
+    return [name for name in names if _metric_error(scope, name) is None]
 
 
 def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:

@@ -36,7 +36,12 @@ def follow(why: str, experiment: Experiment) -> list[str]:
         "do without this check": "expect.checks=[]",
         "Lower when.nth": "faults[0].when.nth=1",
         "Raise its probability": "faults[0].probability=50%",
-        "Let it last longer": "faults[0].duration=200ms",
+        "Reduce workload.rate": f"workload.rate={(experiment.rate or 0) / 4}",
+        "Choose a target that is running": "faults[1].target=n3",
+        "Change its `when`": 'faults[0].when={ message = "commit" }',
+        "Use when.nth alone": with_faults(CRASH | FIRST_DECISION),
+        "raise `timeout` in [workload]": f"workload.timeout={5 * experiment.workload.timeout}s",
+        "set `max` to the longest that you would accept": 'expect.thresholds=["downtime <= 1s"]',
         "Change its `match`": "faults[0].match.nth=1",
     }
     overrides = [override for advice, override in changes.items() if advice in why]
@@ -53,6 +58,8 @@ def experiment_with(pattern: str, nodes: int = 3) -> str:
 STORE = experiment_with("single")
 BANK = experiment_with("two-phase-commit")
 RAFT = experiment_with("raft")
+WORKERS = experiment_with("leader-workers")
+FIRST_DECISION = {"when": {"point": "transaction-manager.decision:pre"}, "restart_after": "50ms"}
 CRASH = {"kind": "crash", "target": "n1"}
 SHORT_ELECTION_TIMEOUTS = ("system.options.election_timeout_min=20ms", "system.options.election_timeout_max=25ms")
 LOSSY = ("workload.rate=50", "network.loss=30%", 'network.latency={ distribution = "exponential", mean = "2ms" }')
@@ -62,7 +69,7 @@ PROVOCATIONS = {
     "no operation": (STORE, "workload.rate=0"),
     "few operations": (BANK, "workload.rate=1", "duration=100ms", "grace=1ms", "workload.options.audits=0.7"),
     "only reads": (BANK, "workload.rate=200", "workload.options.audits=1"),
-    "node down throughout": (BANK, "grace=1ms", with_faults(CRASH)),
+    "node down throughout": (BANK, "grace=0s", with_faults(CRASH)),
     "script that aborts": (BANK, with_script(transfer(10**9))),
     "script within a fault": (BANK, with_script(transfer(1)), with_faults(CRASH | {"restart_after": "300ms"})),
     "script that never starts": (
@@ -78,25 +85,111 @@ PROVOCATIONS = {
     "check that does not fit": (STORE, 'expect.checks=["soft-state-bounded"]'),
     "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),
     "rare loss": (STORE, with_faults(LOSS | {"probability": 1e-9})),
-    "brief loss": (STORE, with_faults(LOSS | {"duration": "1ns"})),
+    "slow worker": (WORKERS, "system.options.work=20ms", "workload.rate=150"),
+    "slow worker before a fault": (
+        WORKERS,
+        "duration=4s",
+        "system.options.work=20ms",
+        "workload.rate=100",
+        with_faults(CRASH | {"at": "3s"}),
+    ),
+    "default rate too high": (WORKERS, "system.options.work=30ms", "workload={}"),
+    "slow processor": (STORE, "cpu.message=20ms", "duration=3s"),
+    "target is down": (
+        STORE,
+        with_faults(
+            CRASH | {"target": "n2"},
+            {"kind": "clock", "target": "n2", "offset": "1s", "at": "100ms", "duration": "100ms"},
+        ),
+    ),
+    "trigger that never fires": (
+        BANK,
+        with_faults(CRASH | {"when": {"message": "commit", "from": "n2"}, "restart_after": "50ms"}),
+    ),
+    "point that has passed": (BANK, with_faults(CRASH | FIRST_DECISION | {"at": "600ms"})),
+    "rare requests": (STORE, "workload.rate=5", 'expect.thresholds=["downtime < 100ms"]'),
+    "no downtime at all": (STORE, 'expect.thresholds=["downtime <= 0"]'),
+    "latency beyond the timeout": (
+        STORE,
+        "workload.timeout=200ms",
+        with_faults(CRASH | {"kind": "pause", "at": "600ms", "duration": "300ms"}),
+        'expect.thresholds=["latency-max < 1s"]',
+    ),
+    "short recovery": (
+        RAFT,
+        "grace=1ms",
+        "recovery_timeout=1ms",
+        with_faults(CRASH | {"target": "all", "at": "800ms"}),
+    ),
     "late match": (STORE, with_faults(LOSS | {"match": {"message": "read", "nth": 900}})),
 }
+
+
+def run_after_advice(simulate, experiment, *overrides):
+    """Return the first decided run, or else the last one. The experiment must be undecided at first."""
+    run = simulate(experiment, seed=1, overrides=list(overrides))
+    assert run.verdict == "unknown"
+    for _ in range(MAX_ROUNDS):
+        overrides += tuple(follow(run.finished.verdict.why, run.finished.plan.experiment))
+        run = simulate(experiment, seed=1, overrides=list(overrides))
+        if run.verdict != "unknown":
+            break
+    return run
 
 
 @pytest.mark.ci_rows(2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", PROVOCATIONS)
 def test_following_advice_gives_a_result(simulate, name):
-    experiment, *overrides = PROVOCATIONS[name]
-    run = simulate(experiment, overrides=overrides)
-    assert run.verdict == "unknown"
+    run = run_after_advice(simulate, *PROVOCATIONS[name])
+    assert run.verdict == "pass", run.why
 
-    for _ in range(MAX_ROUNDS):
-        overrides += follow(run.finished.verdict.why, run.finished.plan.experiment)
-        run = simulate(experiment, overrides=overrides)
-        if run.verdict != "unknown":
-            break
-    assert run.verdict == "pass", (overrides, run.why)
+
+LOST_CONFIRMATION = {"kind": "loss", "at": "601ms", "match": {"message": "delivered"}, "duration": "400ms"}
+
+
+@pytest.mark.ci_rows(1)
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "obstacle",
+    [
+        ["faults[0].probability=1e-9"],
+        ["faults[0].match.nth=900"],
+        ['faults[0].when={ message = "deliver", nth = 900 }'],
+        ["workload.rate=0"],
+        ["workload.timeout=1ms", "faults[0].probability=1e-9"],
+    ],
+    ids=str,
+)
+def test_following_advice_uncovers_a_planted_bug(simulate, obstacle):
+    planted = ("system.broken=no-dedup", with_faults(LOST_CONFIRMATION))
+    assert run_after_advice(simulate, experiment_with("outbox"), *planted, *obstacle).verdict == "fail"
+
+
+@pytest.mark.parametrize(
+    ("experiment", "overrides", "ending"),
+    [
+        (STORE, [with_faults(LOSS | {"duration": "1ns"})], "while clients sent 0 operations."),
+        (
+            experiment_with("paxos"),
+            ["workload.options.start=0s", with_faults(LOSS | {"message": "prepare", "probability": 0.5})],
+            "the value was chosen before it began.",
+        ),
+    ],
+    ids=["brief loss", "decided"],
+)
+def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate, experiment, overrides, ending):
+    assert simulate(experiment, seed=1, overrides=overrides).finished.verdict.why.endswith(ending)
+
+
+@pytest.mark.thorough
+def test_a_participant_that_waits_for_ever_is_not_offered_more_time(simulate):
+    faults = with_faults(LOSS | {"message": "commit"})
+    checks = simulate(
+        BANK, seed=1, overrides=["system.broken=no-retry", "system.options.accounts=2", faults]
+    ).finished.verdict.checks
+    assert checks["progress"].result != "pass"
+    assert "recovery_timeout =" not in checks["progress"].why
 
 
 def test_a_script_is_never_advised_to_run_longer(simulate):

@@ -63,7 +63,7 @@ def test_unsuitable_bound_is_rejected(metric, bound, message):
         ("availability", {"side": "minority"}, "only partitions with"),
         ("stale-reads", {"side": "n1"}, "no values per node"),
         ("availability", {"type": "ok"}, "has no types"),
-        ("operations", {"type": "failed"}, 'Did you mean "fail"'),
+        ("operations", {"type": "failed"}, "Valid: .*fail"),
     ],
 )
 def test_unmeasurable_threshold_is_rejected(metric, selection, message):

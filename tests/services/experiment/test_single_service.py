@@ -192,7 +192,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (f'{NODE_PROGRAM_FILE}faults = [{{ kind = "crash", target = "n1", signal = "TERM" }}]', "needs a service"),
         (service_file(start='"./kvd", "{peers}"'), "write {peers:8080}"),
         # Settings by node.
-        (service_file(service_keys='environment.X = { n1 = "", n2 = "", n33 = "" }'), 'node "n33". Did you mean "n3"?'),
+        (service_file(service_keys='environment.X = { n1 = "", n2 = "", n33 = "" }'), 'node "n33". Valid: n1, n2, n3.'),
         (service_file(service_keys='environment.X = { n1 = "" }'), "environment.X: has no value for n2 and n3."),
         (service_file(start='"./kvd", { n1 = "", n2 = "" }'), "start[1]: has no value for n3."),
         (service_file(start='"./kvd", { n1 = "", n2 = "", n3 = "{nmae}" }'), "start[1].n3: unknown placeholder"),

@@ -1,0 +1,91 @@
+"""Everyday things take one line, and mean the same as their long form."""
+
+import pytest
+
+from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
+from tests.conftest import plan_of
+
+
+def file(pattern, *lines):
+    return "\n".join([f'name = "x"\nduration = "1s"\nworkload.rate = 20\nsystem.pattern = "{pattern}"', *lines])
+
+
+def targets_of(run):
+    return [list(row.targets) for row in run.finished.recording.faults if row.phase == "applied"]
+
+
+@pytest.mark.parametrize(
+    ("short", "long"),
+    [
+        ('expect.thresholds = ["downtime<=500ms"]', 'expect.thresholds = [{ metric = "downtime", max = 0.5 }]'),
+        (
+            'faults = [{ kind = "delay", amount = "20ms", jitter = "5ms" }]',
+            'faults = [{ kind = "delay", latency = { distribution = "uniform", min = "15ms", max = "25ms" } }]',
+        ),
+        (
+            'faults = [{ kind = "loss", from = "coordinator", to = { random = "participant" } }]',
+            'faults = [{ kind = "loss", from = "transaction-manager", to = { random = "resource-manager" } }]',
+        ),
+    ],
+)
+def test_short_form_is_saved_as_the_long_one(short, long):
+    assert dump(load(file("tcc", short), catalogue())) == dump(load(file("tcc", long), catalogue()))
+
+
+def test_strict_bound_is_missed_by_an_equal_value(simulate):
+    bounds = [f"lost-writes {operator} 0" for operator in ("<", "<=", "==", ">=", ">")]
+    run = simulate(file("single", f"expect.thresholds = {bounds}"), seed=1)
+    assert [each.result for each in run.finished.verdict.thresholds] == ["fail", "pass", "pass", "pass", "fail"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "roles", "sizes", "node_count"),
+    [
+        ("two-phase-commit", "resource-manager = 3", {"transaction-manager": 1, "resource-manager": 3}, 4),
+        ("tcc", "transaction-manager = 2", {"transaction-manager": 2, "resource-manager": 2}, 4),
+        ("saga", "resource-manager = 1", {"orchestrator": 1, "resource-manager": 1}, 2),
+        ("leader-workers", "worker = 3", {"supervisor": 2, "worker": 3, "arbiter": 5}, 5),
+        ("leader-workers", "worker = 2, supervisor = 3", {"supervisor": 3, "worker": 2, "arbiter": 5}, 5),
+        ("paxos", "proposer = 2, acceptor = 3, learner = 1", {"proposer": 2, "acceptor": 3, "learner": 1}, 6),
+        ("outbox", "broker = 1", {"broker": 1, "resource-manager": 2}, 3),
+    ],
+)
+def test_nodes_follow_from_the_counts_of_roles(pattern, roles, sizes, node_count):
+    subject = plan_of(file(pattern, f"system.roles = {{ {roles} }}")).subject
+    assert {role: len(nodes) for role, nodes in subject.placement.items()} == sizes
+    assert len(subject.nodes) == node_count
+
+
+def test_each_takes_the_nodes_in_turn_and_then_stops(simulate):
+    faults = 'faults = [{ kind = "crash", target = "each", at = "100ms", every = "100ms", duration = "50ms" }]'
+    assert targets_of(simulate(file("quorum-register", faults), seed=1)) == [["n1"], ["n2"], ["n3"]]
+
+
+def test_backup_is_the_other_copy_before_and_after_a_failover(simulate):
+    faults = """faults = [
+      { kind = "crash", target = "primary", at = "200ms", duration = "200ms" },
+      { kind = "operator", target = "backup", command = "promote", at = "300ms" },
+      { kind = "pause", target = "standby", at = "800ms" },
+    ]"""
+    assert targets_of(simulate(file("primary-backup", "system.nodes = 5", faults), seed=1)) == [["n1"], ["n2"], ["n1"]]
+
+
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        ('expect.thresholds = ["downtime < 500"]', "needs a unit"),
+        ('expect.thresholds = ["downtime is low"]', "must compare a metric"),
+        ('faults = [{ kind = "delay", amount = "5ms", jitter = "6ms" }]', "at least as long"),
+        ('faults = [{ kind = "crash", target = "each" }]', "needs `every`"),
+        ('faults = [{ kind = "crash", target = "each", every = "500ms" }]', 'Write duration = "1.5s"'),
+        ("system.roles.broker = 2", "only one broker"),
+        ("system.roles.broker = 0", "no cluster"),
+        ('system.roles = { broker = ["n1"], resource-manager = ["n2"] }', "leaves n3 without a role"),
+    ],
+)
+def test_what_would_be_guessed_or_ignored_is_refused(line, problem):
+    with pytest.raises(BadInput, match=problem):
+        load(file("message-transaction", line), catalogue())

@@ -1,0 +1,131 @@
+"""A file that names only a pattern and a fault gets a true first screen, which shows the price of the design.
+
+The expected numbers follow from the fault's length, the pattern's default timeouts, and 1 ms for each message.
+"""
+
+import re
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.patterns import PATTERNS, load_pattern
+
+CONDITIONS = {
+    "none": "",
+    "restart": 'kind = "crash", target = "{}", restart_after = "2s"',
+    "crash": 'kind = "crash", target = "{}"',
+    "partition": 'kind = "partition", groups = [["{}"], ["rest"]], duration = "2s"',
+    "delay": 'kind = "delay", amount = "50ms", duration = "2s"',
+    "long-delay": 'kind = "delay", amount = "300ms", duration = "2s"',
+}
+ABSENCE_S = {"restart": 2, "partition": 2, "crash": 4}
+
+NEEDS_THAT_NODE = ("two-phase-commit", "tcc", "saga", "primary-backup", "single", "txn-store")
+NEEDS_NO_SINGLE_NODE = ("eventual", "quorum-register", "paxos", "orders", "failure-detector")
+
+PRICES = {
+    "two-phase-commit": "rows locked in doubt",
+    "tcc": "money reserved",
+    "saga": "half done, between its steps",
+    "outbox": "half done, until it was relayed",
+    "message-transaction": "half done, until it was delivered",
+    "leader-workers": "tasks-repeated",
+    "eventual": "convergence-time",
+    "failure-detector": "mistake-rate",
+}
+
+
+def screen(pattern, *faults, system="nodes = 3", exit_code=0):
+    tables = ", ".join(f"{{ {fault} }}" for fault in faults)
+    Path("bare.toml").write_text(
+        f'duration = "5s"\nsystem = {{ pattern = "{pattern}", {system} }}\nfaults = [{tables}]'
+    )
+    result = CliRunner().invoke(app, ["run", "--simulate", "--seed", "1", "bare.toml"], env={"COLUMNS": "200"})
+    assert result.exit_code == exit_code, result.output
+    return result.stdout
+
+
+def at_one_second(condition, target):
+    return CONDITIONS[condition].format(target) + ', at = "1s"'
+
+
+def number(text, row):
+    return float(re.search(rf"^. {row} +(?:under |>= )?([\d.]+)", text, re.MULTILINE)[1])
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("condition", CONDITIONS)
+@pytest.mark.parametrize("pattern", PATTERNS)
+def test_census(pattern, condition):
+    has_leader = bool(load_pattern(pattern).leader_event)
+    faults = [] if condition == "none" else [at_one_second(condition, "leader" if has_leader else "n1")]
+    splits_brain = pattern == "no-partition" and condition in ("partition", "long-delay")
+    text = screen(pattern, *faults, exit_code=1 if splits_brain else 0)
+
+    assert PRICES.get(pattern, "") in text
+    may_lose = splits_brain or (pattern, condition) == ("eventual", "partition")
+    assert bool(re.search(r"acknowledged \w+ lost", text)) == may_lose
+    if number(text, "availability") == 0:
+        assert "latency" not in text
+    if condition == "none":
+        assert number(text, "availability") == 100
+    if condition == "delay" and "latency-p50" in text:
+        assert number(text, "latency-p50") >= 2 * 51
+    if condition in ABSENCE_S:
+        check_absence(text, pattern, condition, has_leader=has_leader)
+
+
+def check_absence(text, pattern, condition, *, has_leader):
+    downtime_s, absence_s = number(text, "downtime"), ABSENCE_S[condition]
+    if pattern in ("single", "txn-store") and condition == "partition":
+        assert number(text, "availability") == pytest.approx(100 / 3, abs=2)  # Only the clients of n1 reach it.
+    elif pattern in NEEDS_THAT_NODE:
+        assert downtime_s == pytest.approx(absence_s, abs=0.1)
+    elif pattern in NEEDS_NO_SINGLE_NODE:
+        assert downtime_s < 0.1
+    elif has_leader:  # The shortest timeout is 80 ms, and the longest a lease of 440 ms.
+        assert 0.05 < number(text, "takeover-time") < 0.6
+        assert downtime_s == pytest.approx(number(text, "takeover-time"), abs=0.1)
+    elif pattern == "outbox":
+        assert number(text, "convergence-time") > absence_s - 0.1
+        assert number(text, "fractured-reads") > 30
+    else:  # Without its broker, a message transaction serves the audits, and the half of the transfers that is local.
+        assert 40 < number(text, "availability") < 60
+
+
+@pytest.mark.thorough
+def test_paxos_is_down_without_a_majority_and_says_which_fault_came_too_late():
+    late = 'name = "late", kind = "crash", target = "n1", at = "4s"'
+    text = screen("paxos", at_one_second("restart", "majority"), late)
+    assert 1.95 < number(text, "downtime") < 2.5
+    assert '! "late" met no open decision' in text
+
+
+@pytest.mark.thorough
+def test_message_table_serves_while_its_broker_is_down():
+    text = screen("outbox", at_one_second("restart", "broker"), system="roles.broker = 1")
+    assert number(text, "availability") == 100
+    assert number(text, "convergence-time") > 1.9
+
+
+@pytest.mark.thorough
+@pytest.mark.ci_rows(1)
+@pytest.mark.parametrize(
+    ("pattern", "nodes", "fault", "reason"),
+    [
+        ("leader-workers", 2, at_one_second("restart", "leader"), "witness"),
+        ("leader-workers", 4, at_one_second("partition", 'n1", "n3'), "needs 3 of 4 votes, but could get only 2"),
+        ("raft", 2, at_one_second("restart", "leader"), "needs 2 of 2 votes, but could get only 1"),
+        ("primary-backup", 2, at_one_second("partition", "leader"), '"promote"'),
+    ],
+)
+def test_screen_says_why_no_standby_took_over(pattern, nodes, fault, reason):
+    text = screen(pattern, fault, system=f"nodes = {nodes}")
+    assert re.search(f"No node took over from .*{reason}", " ".join(text.split()))
+
+
+@pytest.mark.thorough
+def test_diagram_without_a_fault_shows_a_transaction_that_succeeded():
+    assert "Confirm" in screen("tcc")
