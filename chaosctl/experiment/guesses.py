@@ -113,8 +113,10 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
             problem = unknown_name_text("role", key, list(pattern.roles))
             if len(pattern.roles) == 1:
                 problem = (
-                    f"all nodes of {pattern.name} have the same role. Remove `roles`, and set `nodes` to their number."
+                    f"all nodes of {pattern.name} have the same role. Remove `roles`, and set `nodes` to the total."
                 )
+            elif pattern.failover_group and key.removesuffix("s") in ("standby", "backup"):
+                problem += " A standby has the role of its leader, so count the leader too."
             diagnostics.add(("system", "roles", key), problem, at_key=True)
             del roles[key]
 
@@ -229,10 +231,8 @@ def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
             return _some_of(target, count)
         case "target", {"random": str(role), "count": int(count)}, _ if 1 <= count <= MAX_NODES:
             return _some_of(role, count)
-        case ("direction", "to" | "out" | "outbound", _) | ("one_way" | "oneway", True, _):  # "to" is Chaos Mesh's.
-            return _one_way(fault.get("groups"), "from", "to")
-        case "direction", "from" | "in" | "inbound", _:
-            return _one_way(fault.get("groups"), "to", "from")
+        case (("direction" | "one_way" | "oneway"), str() | True as direction, {"groups": [first, second]}):
+            return _one_way(direction, first, second)
     return {}
 
 
@@ -248,10 +248,12 @@ def _some_of(target: str, count: int) -> TomlTable:
     return {"target": one if count == 1 else [one] * count}
 
 
-def _one_way(groups: object, first: str, second: str) -> TomlTable:
-    if not isinstance(groups, list) or len(groups) != 2:
-        return {}
-    return {"shape": "one-way", first: groups[0], second: groups[1]}
+def _one_way(direction: object, first: object, second: object) -> TomlTable:
+    if direction in (True, "to", "out", "outbound"):  # "to" and "from" are the words of Chaos Mesh.
+        return {"shape": "one-way", "from": first, "to": second}
+    if direction in ("from", "in", "inbound"):
+        return {"shape": "one-way", "from": second, "to": first}
+    return {}
 
 
 # Thresholds.

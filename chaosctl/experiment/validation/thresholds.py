@@ -24,6 +24,11 @@ from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import TomlTable, parse_duration, parse_share, short_toml_text
 
+SELECTOR_HINT = (
+    "A table selects a phase, a side or an operation: "
+    '{ metric = "availability", phase = "faults", side = "majority", f = "write", min = "90%" }.'
+)
+
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
 """The units of time that a metric can have. The bounds of such a metric may be written as durations."""
 
@@ -33,7 +38,10 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     diagnostics = scope.diagnostics
     metrics = scope.catalogue.dimensions_by_metric()
     if threshold.metric is not None and threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, _offered_metrics(scope)))
+        problem = unknown_name_text("metric", threshold.metric, _offered_metrics(scope))
+        if any(f"-{name}-" in f"-{threshold.metric}-" for name in metrics):  # Such as "majority-availability".
+            problem += f" {SELECTOR_HINT}"
+        diagnostics.add((*path, "metric"), problem)
         return
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
@@ -196,10 +204,7 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
             problem = (
                 f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
             )
-            selectors = (
-                'For a phase or a side, write a table: { metric = "availability", phase = "faults", min = "90%" }.'
-            )
-            diagnostics.add(("expect", "thresholds", number), f"{problem} {selectors}")
+            diagnostics.add(("expect", "thresholds", number), f"{problem} {SELECTOR_HINT}")
             thresholds[number] = {"metric": "availability", "min": 0}  # Later thresholds keep their place.
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
