@@ -4,7 +4,7 @@ By default, a service must return current data, keep it through crashes, and del
 `expect.promise` relaxes one of these demands. With `promise = "eventual"`, a key-value store may return old values for
 a while, so it gets the check "eventual-reads" in place of "linearizable".
 
-The promises "no-fsync" and "no-durability" change no checks. They remove some default faults of a service.
+The promises "no-fsync", "no-power-safety" and "no-durability" change no checks. They remove some default faults.
 """
 
 from collections.abc import Collection
@@ -40,6 +40,7 @@ PROMISES = {
     "cache": Promise("keys may vanish at any time", ("key-value",)),
     "at-least-once": Promise("messages may come twice", ("queue",)),
     "no-fsync": Promise("a power cut may lose data"),
+    "no-power-safety": Promise("a node need not start after a power cut"),
     "no-durability": Promise("a crash may lose data"),
     "stale-leader": Promise(
         "an isolated leader may keep its claim, as in Raft without check-quorum", is_about_leaders=True

@@ -30,7 +30,7 @@ from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.faults.wording import LifelineNotes, Names, is_or_are, name_nodes
 from chaosctl.node import messages
-from chaosctl.node.file_points import describe_point
+from chaosctl.node.file_points import describe_point, torn_file
 from chaosctl.node.host import MAX_LOST_SYNCS, Damage, FileDamage
 from chaosctl.node.pattern import MESSAGE_BROKER, node_of
 from chaosctl.support.text import plural
@@ -139,6 +139,10 @@ class Crash(NodeFault):
         yield from takeover_contradictions(self)
         if self.sole_copy and not (self.file_point and self.target):
             yield Contradiction("sole_copy", 'needs a `target`, and a `when` such as { point = "unlink log:pre" }.')
+        if torn_file(self.file_point) and (self.disk != POWER_CUT or not self.file_point.endswith(":pre")):
+            yield Contradiction(
+                "when", f'only a power cut before the sync tears a write. It needs ":pre" and disk = "{POWER_CUT}".'
+            )
         if self.file_point and self.signal == "TERM":
             yield Contradiction("signal", "would let the program go on beyond the point. Remove this key.")
         if "file" in self.model_fields_set and not self.damage:

@@ -3,6 +3,8 @@
     create draft:post                    just after it has created the file "draft"
     rename draft to snapshot:pre         just before it renames that file
     recovery.truncate wal/#.log:post     after a restart and before it is ready, just after it has truncated such a file
+    stop.unlink log:pre                  after SIGTERM, just before it removes that file
+    tear log:pre                         just before it syncs an append to "log" that crosses a block boundary
 
 In a name, `#` stands for a number, which may be hexadecimal or a UUID. `?` stands for one character, and `*` for any.
 Unlike the points of a pattern (`points.py`), these need no change to the program, because its adapter sees its calls.
@@ -13,16 +15,20 @@ from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
 NameChange = Literal["create", "truncate", "rename", "unlink"]
-FileCall = Literal[NameChange, "write", "sync"]
-"""Each stands for several system calls. `mkdir` and `link` create, and opening a file with O_TRUNC truncates it."""
+FileCall = Literal[NameChange, "write", "sync", "tear"]
+"""Each stands for several system calls. `mkdir` and `link` create, and opening a file with O_TRUNC truncates it.
+"tear" is a sync at which a power cut keeps only the first blocks of an append."""
 
 RECOVERY = "recovery."
+STOP = "stop."
+PHASES = {RECOVERY: " in its recovery", STOP: " while it stops"}
+"""The prefix of a point outside the ordinary work of a node, with the words for it."""
 
 HOLD_S = 0.3
 """How long a thread waits at the point of a crash while the others go on. A cluster can acknowledge a write in that
 time, but does not miss the node yet."""
 
-FILE_POINT = rf"(?:{re.escape(RECOVERY)})?(?:{'|'.join(get_args(FileCall))}) .+:(?:pre|post)"
+FILE_POINT = rf"(?:{re.escape(RECOVERY)}|{re.escape(STOP)})?(?:{'|'.join(get_args(FileCall))}) .+:(?:pre|post)"
 
 NUMBER = re.compile(r"(?i:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{8,}|[0-9]+)")
 
@@ -36,8 +42,12 @@ class FileStep(NamedTuple):
     path: str
     new_path: str = ""
     """Of a rename."""
-    is_recovery: bool = False
-    """Whether the node has been restarted, and is not ready yet."""
+    phase: str = ""
+    """RECOVERY if the node has been restarted and is not ready yet, or STOP if it has got SIGTERM."""
+
+    @property
+    def is_recovery(self) -> bool:
+        return self.phase == RECOVERY
 
     @property
     def text(self) -> str:
@@ -50,7 +60,7 @@ class FileStep(NamedTuple):
 
     def point(self, side: str) -> str:
         """Return the name of the point before it, if `side` is "pre", or after it, if that is "post"."""
-        return f"{RECOVERY * self.is_recovery}{self.text}:{side}"
+        return f"{self.phase}{self.text}:{side}"
 
 
 def matches(pattern: str, point: str) -> bool:
@@ -58,11 +68,26 @@ def matches(pattern: str, point: str) -> bool:
     return _compile(pattern).fullmatch(point) is not None
 
 
+def split_point(name: str) -> tuple[str, str, str]:
+    """Return the phase, the step and the side of a point, such as ("stop.", "unlink log", "pre")."""
+    phase = next(filter(name.startswith, PHASES), "")
+    step, _, side = name.removeprefix(phase).rpartition(":")
+    return phase, step, side
+
+
+def torn_file(name: str) -> str:
+    """Return the file whose append a crash at this point tears, or ""."""
+    call, _, path = split_point(name)[1].partition(" ")
+    return path if call == "tear" else ""
+
+
 def describe_point(name: str) -> str:
     """Return a phrase such as 'just after "truncate log" in its recovery'."""
-    step, _, side = name.removeprefix(RECOVERY).rpartition(":")
-    when = "just before" if side == "pre" else "just after"
-    return f'{when} "{step}"' + " in its recovery" * name.startswith(RECOVERY)
+    phase, step, side = split_point(name)
+    moment = f'just before "{step}"' if side == "pre" else f'just after "{step}"'
+    if file := torn_file(name):
+        moment = f'in the middle of an append to "{file}"'
+    return moment + PHASES.get(phase, "")
 
 
 @lru_cache(maxsize=64)

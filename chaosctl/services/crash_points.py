@@ -3,7 +3,7 @@
 Storage bugs hide in the milliseconds between two calls, such as the rename of a snapshot and the trimming of a log, so
 random crashes miss them. See T. S. Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
 
-1. A *survey* only watches the nodes: under load, in each action, and in the recovery from a crash.
+1. A *survey* only watches the nodes: under load, in each action, in a clean stop, and in the recovery from a crash.
 2. Each step that it has seen has two points, and each point gets a *trial*: the faults that led to it, and a crash.
 3. Trials are watched too, so a step that only a certain crash brings about gets trials of its own.
 
@@ -28,11 +28,11 @@ from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT, When
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Operator
-from chaosctl.node.file_points import NUMBER, FileStep
+from chaosctl.node.file_points import NUMBER, RECOVERY, STOP, FileStep
 from chaosctl.services.experiment.connections import failover_peers
 from chaosctl.services.experiment.left_out import watched_services
 from chaosctl.services.experiment.model import ServiceExperiment
-from chaosctl.services.experiment.step import NEVER
+from chaosctl.services.experiment.step import NEVER, is_clean_stop
 from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, rounded
 from chaosctl.support.text import abbreviate, plural
 
@@ -53,6 +53,8 @@ MIN_FAMILY = 6
 """So many names of one length in one folder are made up by the program, and count as one."""
 
 ANY_MOMENT = ""
+CLEAN_STOP = "SIGTERM"
+"""In place of a point, these two stand for a plain crash and for a clean stop."""
 
 
 class Trial(NamedTuple):
@@ -61,7 +63,7 @@ class Trial(NamedTuple):
     target: str
     action: str = ""
     points: tuple[str, ...] = ()
-    """The last one is what it tests. An earlier one may be `ANY_MOMENT`."""
+    """The last one is what it tests. An earlier one may be `ANY_MOMENT` or `CLEAN_STOP`."""
     is_power_cut: bool = False
     sole_copy: bool = False
     nth: int = 1
@@ -71,16 +73,22 @@ class Trial(NamedTuple):
         at_s = FIRST_FAULT_AT_S + (number - 1) * (GAP_S + DOWN_S)
         shared = {"target": self.target, "at": rounded(at_s), "adaptive": True}
         faults: list[Fault] = [Operator(name=f"action-{number}", command=self.action)] if self.action else []
-        for position, point in enumerate(self.points, 1):
-            is_last = position == len(self.points)
-            crash = Crash(name=f"{'power-cut' if self.is_power_cut else 'crash'}-{number}")
-            keys: dict[str, object] = {"restart_after": rounded(DOWN_S)}
-            keys |= {} if is_last else {"name": f"crash-{position}-before-{number}"}
-            keys |= {"when": When(point=point, nth=self.nth if is_last else 1)} if point else {}
-            keys |= {"disk": POWER_CUT} if self.is_power_cut else {}
-            keys |= {"sole_copy": True} if self.sole_copy and is_last else {}
-            faults.append(crash.model_copy(update=keys))
+        for position, point in enumerate(self.points[:-1], 1):
+            faults.append(self._crash_at(point, f"{position}-before-{number}", nth=1))
+        if self.points:
+            last = self._crash_at(self.points[-1], str(number), self.nth)
+            faults.append(last.model_copy(update={"sole_copy": True}) if self.sole_copy else last)
         return [fault.model_copy(update=shared) for fault in faults]
+
+    def _crash_at(self, point: str, label: str, nth: int) -> Crash:
+        keys: dict[str, object] = {"restart_after": rounded(DOWN_S)}
+        if point == CLEAN_STOP:
+            return Crash(name=f"stop-{label}", signal="TERM").model_copy(update=keys)
+        if point != ANY_MOMENT:
+            keys["when"] = When(point=point, nth=nth)
+        if self.is_power_cut:
+            return Crash(name=f"power-cut-{label}", disk=POWER_CUT).model_copy(update=keys)
+        return Crash(name=f"crash-{label}").model_copy(update=keys)
 
 
 def faults_of(trials: Iterable[Trial]) -> list[Fault]:
@@ -108,6 +116,11 @@ class Point(NamedTuple):
     @property
     def name(self) -> str:
         return self.step.point(self.side)
+
+    @property
+    def needs_more_time(self) -> bool:
+        """Whether it is one of the many plain writes and syncs, which only a search with `--time` tries."""
+        return self.step.call in ("write", "sync")
 
     @property
     def follows_removal(self) -> bool:
@@ -155,6 +168,7 @@ class PointSearch:
             for (action, table), node in product(actions.items(), ends):
                 trials += [] if table.start else [Trial("leader" if table.leader_only else node, action)]
             trials += [Trial(node, points=(ANY_MOMENT,)) for node in ends]
+            trials += [Trial(ends[0], points=(CLEAN_STOP,)), Trial(ends[1], points=(ANY_MOMENT, CLEAN_STOP))]
         return [Trial(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth), *trials]
 
     def next_run(self) -> dict[Aim, Trial]:
@@ -193,7 +207,7 @@ class PointSearch:
 
     def progress(self) -> str:
         """Return a phrase such as "10 of 24 tried so far"."""
-        points = [point for point in self._ways() if self.is_thorough or not point.step.only_changes_content]
+        points = [point for point in self._ways() if self.is_thorough or not point.needs_more_time]
         return f"{len(self._tried_points().intersection(points))} of {len(points)} tried so far"
 
     # Choosing trials.
@@ -207,19 +221,24 @@ class PointSearch:
         for sighting in sorted(self._sightings, key=lambda each: (len(each.way.points), bool(each.way.action))):
             event, way = sighting
             if event.node in services and len(way.points) < MAX_CRASHES_IN_CHAIN:
-                for side in ("pre", "post"):
+                for side in self._sides_of(event.step):
                     action = "" if way.points else way.action
                     ways[Point(services[event.node], names.general(event.step), side, action)].append(sighting)
         # After a crash, a node takes the steps of the load and of an action again. That makes no new points.
         direct = {point.step for point, each in ways.items() if not each[0].way.points}
         return {point: each for point, each in ways.items() if not (each[0].way.points and point.step in direct)}
 
+    def _sides_of(self, step: FileStep) -> tuple[str, ...]:
+        if step.call != "tear":
+            return "pre", "post"
+        return () if self._why_no_power_cuts() else ("pre",)
+
     def _aims(self, points: Iterable[Point]) -> Iterator[Aim]:
         may_cut_power = not self._why_no_power_cuts()
         for point in points:
             is_peer = point.service == self._replicated_service
             for is_power_cut, sole_copy in product((False, True)[: 1 + may_cut_power], (False, True)[: 1 + is_peer]):
-                if is_power_cut or point.step.call != "sync":  # To a kill, a sync makes no difference.
+                if is_power_cut or point.step.call not in ("sync", "tear"):  # To a kill, a sync makes no difference.
                     yield Aim(point, is_power_cut, sole_copy)
 
     @cached_property
@@ -236,9 +255,9 @@ class PointSearch:
     def _rank(self, aim: Aim) -> Rank:
         """A trial with the sole copy takes several times as long, so at first only few points get one."""
         step = aim.point.step
-        if step.only_changes_content:
+        if aim.point.needs_more_time:
             return Rank.CONTENT
-        if aim.is_power_cut:
+        if aim.is_power_cut and step.call != "tear":
             return Rank.POWER_CUT
         is_first = not aim.sole_copy or (aim.point.follows_removal and not step.is_recovery)
         return Rank.FIRST if is_first else Rank.SOLE_COPY
@@ -296,7 +315,7 @@ class PointSearch:
 
         untried = [point for point in points if point not in tried]
         missed = [point for point in untried if any(aim.point == point for aim in +self._misses)]
-        of_content = [point for point in untried if point not in missed and point.step.only_changes_content]
+        of_content = [point for point in untried if point not in missed and point.needs_more_time]
         reasons = {
             "because they did not come again": missed,
             "for lack of time": [point for point in untried if point not in (*missed, *of_content)],
@@ -308,7 +327,7 @@ class PointSearch:
         if of_content:
             files = abbreviate(sorted({point.step.path for point in of_content}))
             yield f"Seen but not tried: {len(of_content)} points at writes and syncs of {files}. They need more --time."
-        if points and not any(aim.is_power_cut for aim in +self._hits):
+        if points and not any(aim.is_power_cut and aim.point.step.call != "tear" for aim in +self._hits):
             yield f"Not tried: power cuts at these points ({self._why_no_power_cuts() or 'they need more --time'})."
         yield from self._blind_spots(points)
 
@@ -316,12 +335,14 @@ class PointSearch:
         """Yield a line for each file, such as "log: truncate; in the recovery: create:post, rename to log.old"."""
         files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         has_services = len(self.experiment.system.services) > 1
-        for point in sorted(points, key=lambda each: (each.step.is_recovery, each.action)):
+        for point in sorted(points, key=lambda each: (each.step.phase, each.action)):
             step = point.step
             call = f"{step.call} to {step.new_path}" if step.new_path else step.call
-            if point._replace(side="post" if point.side == "pre" else "pre") not in points:
+            if any(point._replace(side=side) not in points for side in self._sides_of(step)):
                 call += " (only before)" if point.side == "pre" else " (only after)"
-            occasion = "in the recovery: " if step.is_recovery else point.action and f'in "{point.action}": '
+            occasion = {RECOVERY: "in the recovery: ", STOP: "in a clean stop: "}.get(step.phase, "")
+            if point.action and not occasion:
+                occasion = f'in "{point.action}": '
             files[f"{step.path} of {point.service}" if has_services else step.path][occasion].append(call)
         for file, occasions in sorted(files.items()):
             texts = (occasion + ", ".join(dict.fromkeys(calls)) for occasion, calls in occasions.items())
@@ -336,7 +357,7 @@ class PointSearch:
             yield f"Not seen: {what} through {mechanism}, because that takes no call at which chaosctl could crash it."
         if not points:
             yield "No crash point was found, because chaosctl saw no call that changes a file in {data}."
-        elif all(each.step.is_recovery or each.step.call in ("create", "write", "sync") for each in points):
+        elif all(each.step.phase or each.step.call in ("create", "write", "sync", "tear") for each in points):
             yield (
                 "chaosctl saw no file renamed, truncated or removed while the service ran. If it takes snapshots or "
                 "compacts its files, declare an action for that, or lower its threshold to a few hundred writes."
@@ -346,18 +367,27 @@ class PointSearch:
 def _sightings_of(recording: Recording) -> Iterator[_Sighting]:
     """Yield each step that a node took after the setup, with the faults at that node which came before it."""
     steps = recorded_steps(recording)
-    for event in (each for each in events_of(recording, FileStepSeen) if each.time > 0):
-        latest = next((step for step in reversed(steps) if step.faults[0].start_ns <= event.time), None)
-        faults = [
-            each.row.fault
-            for each in (latest.faults if latest else ())
-            if each.start_ns <= event.time and event.node in each.row.targets
-        ]
-        crashes = [each for each in faults if isinstance(each, Crash)]
-        points = tuple(each.file_point for each in crashes) or (ANY_MOMENT,) * event.step.is_recovery
-        action = next((each for each in faults if isinstance(each, Operator)), None)
-        is_power_cut = any(each.disk == POWER_CUT for each in crashes)
-        yield _Sighting(event, Trial(event.node, action.command if action else "", points, is_power_cut))
+    for event in events_of(recording, FileStepSeen):
+        if event.time <= 0:
+            continue
+        begun = [step for step in steps if step.faults[0].start_ns <= event.time]
+        trial = Trial(event.node)
+        for period in begun[-1].faults if begun else ():
+            if period.start_ns <= event.time and event.node in period.row.targets:
+                trial = _extended(trial, period.row.fault)
+        if event.step.is_recovery and not trial.points:
+            trial = trial._replace(points=(ANY_MOMENT,))
+        yield _Sighting(event, trial)
+
+
+def _extended(trial: Trial, fault: Fault) -> Trial:
+    """Return the trial that also has this fault."""
+    if isinstance(fault, Operator):
+        return trial._replace(action=trial.action or fault.command)
+    if not isinstance(fault, Crash):
+        return trial
+    point = CLEAN_STOP if is_clean_stop(fault) else fault.file_point
+    return trial._replace(points=(*trial.points, point), is_power_cut=trial.is_power_cut or fault.disk == POWER_CUT)
 
 
 class FileNames:

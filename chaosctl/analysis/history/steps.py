@@ -2,7 +2,14 @@
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import StepEnded
+from chaosctl.analysis.history.event_types.runner import (
+    Died,
+    LastPowerCut,
+    NoInitOk,
+    NotRecovered,
+    StepEnded,
+    StepRepeated,
+)
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
@@ -25,3 +32,33 @@ def recorded_steps(recording: Recording) -> list[RecordedStep]:
             steps.append(RecordedStep(faults, end))
             del remaining[: len(faults)]
     return steps
+
+
+def first_tries(recording: Recording) -> set[str]:
+    """Return the names of the faults in which a standstill proves nothing, because only their repetition counts.
+
+    If the run was interrupted, the step that was under way might have been repeated too, unless it is a repetition.
+    """
+    names: set[str] = set()
+    for event in events_of(recording, StepRepeated):
+        names.update(event.faults)
+    if recording.complete:
+        return names
+
+    last_end_ns = max((event.time for event in events_of(recording, StepEnded)), default=0)
+    if not any(event.time >= last_end_ns for event in events_of(recording, StepRepeated)):
+        names.update(row.name for row in recording.faults if row.fault.adaptive and row.time > last_end_ns)
+    return names
+
+
+def is_after_last_power_cut(recording: Recording, time_ns: int) -> bool:
+    """Return whether a time follows the power cut that comes after the final reads. That one is no recorded fault."""
+    return any(event.time <= time_ns for event in events_of(recording, LastPowerCut))
+
+
+def fatal_last_power_cut(recording: Recording) -> LastPowerCut | None:
+    """Return the power cut after the final reads, if the system did not start or serve after it."""
+    troubles: list[Died | NoInitOk | NotRecovered] = events_of(recording, Died, NoInitOk, NotRecovered)
+    if any(is_after_last_power_cut(recording, trouble.time) for trouble in troubles):
+        return events_of(recording, LastPowerCut)[0]
+    return None

@@ -30,7 +30,7 @@ from chaosctl.analysis.verdict.losses import are_one_cause, main_losses, step_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES, name_nodes
-from chaosctl.node.file_points import RECOVERY
+from chaosctl.node.file_points import PHASES, split_point, torn_file
 from chaosctl.reports.details.harms import distinct_causes
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.wording.fault_text import fault_clause
@@ -111,36 +111,50 @@ def _when_lost(run: StoredRun) -> str:
 
 
 def file_call_sentences(run: StoredRun) -> Iterator[str]:
-    """Yield the chain of faults and the last file calls, if the step to blame crashed a real program at a point.
-
-    If only the final reads show the damage, they are those of the first such step, provided that all are alike.
-    """
+    """Yield the chain of faults and the last file calls, if the step to blame crashed a real program at a point."""
     recording = run.recording
-    blamed = blamed_faults(run)
-    faults = tuple(blamed[:1])
-    if blamed and recording.info.is_stepwise:
-        faults = step_of(recording, blamed[0])
-    at_points = [step.faults for step in recorded_steps(recording) if any(each.row.point for each in step.faults)]
-    if not faults and len({tuple(each.row.fault.file_point for each in step) for step in at_points}) == 1:
-        faults = at_points[0]
-    rows = [fault.row for fault in faults[:MAX_CHAIN]]
-    crashes = [(row, row.fault) for row in rows if isinstance(row.fault, Crash) and row.fault.file_point and row.point]
-    if not crashes:
+    rows = [fault.row for fault in _step_to_explain(run)[:MAX_CHAIN]]
+    at_points = [row for row in rows if row.fault.file_point and row.point]
+    if not at_points:
         return
     chain = "; then ".join(fault_clause(row, recording.info.nodes, NO_ROLES) for row in rows)
     yield f"The order of faults: {chain}."
-    for row, crash in crashes:
-        passes = (each for each in reversed(events_of(recording, PointReached)) if each.time <= row.time)
-        if reached := next((each for each in passes if each.node in row.targets), None):
-            step, _, side = reached.point.removeprefix(RECOVERY).rpartition(":")
-            kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
-            calls = [*reached.file_calls, f"{kill} (before {step})" if side == "pre" else kill]
-            while len(", ".join(calls)) > MAX_CALLS_CHARS and calls[2:]:
-                del calls[0]
-            phase = " in its recovery" * reached.point.startswith(RECOVERY)
-            yield f"The last file calls of {reached.node}{phase}: {', '.join(calls)}."
-        if crash.sole_copy:
+    for row in at_points:
+        if not isinstance(row.fault, Crash):
+            continue
+        passes = [each for each in events_of(recording, PointReached) if each.time <= row.time]
+        own_passes = [each for each in passes if each.node in row.targets]
+        if own_passes:
+            yield _last_calls_sentence(own_passes[-1], row.fault)
+        if row.fault.sole_copy:
             yield f"Of the majority that returned first, only {name_nodes(row.targets)} had seen the last writes."
+
+
+def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
+    """Return the faults of the step to blame.
+
+    If only the final reads show the damage, it is the first step with a crash point, provided that all are alike.
+    """
+    recording = run.recording
+    if blamed := blamed_faults(run):
+        return step_of(recording, blamed[0]) if recording.info.is_stepwise else blamed[:1]
+    first_by_points: dict[tuple[str, ...], Sequence[FaultPeriod]] = {}
+    for step in recorded_steps(recording):
+        if any(fault.row.point for fault in step.faults):
+            first_by_points.setdefault(tuple(fault.row.fault.file_point for fault in step.faults), step.faults)
+    steps = list(first_by_points.values())
+    return steps[0] if len(steps) == 1 else ()
+
+
+def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
+    phase, step, side = split_point(reached.point)
+    if file := torn_file(reached.point):
+        step = f"sync {file}"
+    kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
+    calls = [*reached.file_calls, f"{kill} (before {step})" if side == "pre" else kill]
+    while len(", ".join(calls)) > MAX_CALLS_CHARS and len(calls) > 2:
+        del calls[0]
+    return f"The last file calls of {reached.node}{PHASES.get(phase, '')}: {', '.join(calls)}."
 
 
 def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:

@@ -16,6 +16,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.reports.details.harms import (
     Cause,
@@ -171,6 +172,8 @@ def _why_not_measured(run: StoredRun) -> str:
 
 def fault_row_without_harm(run: StoredRun) -> Row:
     """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
+    if cut := fatal_last_power_cut(run.recording):
+        return Row(FAULT, printable(f"a power cut of {abbreviate(list(cut.nodes))} after the final reads"))
     for _harm, cause in distinct_causes(run):
         return _fault_row(run.recording, cause)
     return _fault_row(run.recording, Cause(tuple(_behind_threshold(run))))

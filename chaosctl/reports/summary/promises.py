@@ -18,6 +18,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictD
 from chaosctl.analysis.history.leadership import overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FAULTS, MINORITY, FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set, vanished_writes
 from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
@@ -56,7 +57,15 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
     if not visibility.lost and any(read.missed for read in visibility.reads):
         return ""  # Reads were stale, but no crash has lost anything.
 
-    causes = [_crash_behind(check, recording) for check in verdict.checks.values() if check.result == "fail"]
+    failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
+    if list(failed) == ["progress"] and fatal_last_power_cut(recording):
+        return "no-power-safety"
+    return _promise_without_causes(recording, failed)
+
+
+def _promise_without_causes(recording: Recording, failed: dict[str, CheckResult]) -> str:
+    """Return the promise that removes the fault behind each failure and each loss, if all are crashes of our choice."""
+    causes = [_crash_behind(check, recording) for check in failed.values()]
     dated_losses = [loss for loss in losses_of(recording) if not loss.read.invoked.final]
     causes += [last_fault_before(loss.read.ended_ns, recording) for loss in dated_losses]
     crashes = []
@@ -66,9 +75,11 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
         if action_behind(cause, recording):
             return ""  # The crash may only have brought out what the action had done.
         crashes.append(cause.row.fault)
-    if not crashes:
-        return ""
-    return "no-fsync" if all(crash.disk == POWER_CUT for crash in crashes) else "no-durability"
+    if all(crash.signal == "TERM" for crash in crashes):
+        return ""  # The data has survived each kill, so the design means to keep it.
+    if any(crash.disk != POWER_CUT for crash in crashes):
+        return "no-durability"
+    return "no-power-safety" if "progress" in failed else "no-fsync"
 
 
 def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:

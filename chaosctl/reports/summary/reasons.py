@@ -8,8 +8,6 @@
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.liveness.majorities import single_points_of_failure
-from chaosctl.analysis.history.event_types.runner import StepRepeated
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
@@ -24,6 +22,7 @@ from chaosctl.reports.details.tables import threshold_name, time_share_words, un
 from chaosctl.reports.summary.causes import likely_causes
 from chaosctl.reports.summary.design import faults_after_the_decision, why_no_takeover
 from chaosctl.reports.summary.rows import number_text
+from chaosctl.reports.summary.stops import ignored_signals, repeated_steps, short_file_sentences
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_bounds,
@@ -71,11 +70,8 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
         yield from faults_after_the_decision(recording)
         yield from single_points_of_failure(recording)
         yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
-        for step in events_of(recording, StepRepeated):
-            yield (
-                f"But no node took over in {step.fault}. A standby may still have been catching up, so chaosctl"
-                " waited and repeated that fault, and then one did."
-            )
+    yield from repeated_steps(recording)
+    yield from ignored_signals(recording)
     yield from undeclared_status_hints(recording)
 
 
@@ -143,6 +139,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         has_other_cause = loss and _blames_another_fault(check, run.recording)
         yield f"Apart from that, {failed[0]}: {check.why}" if has_other_cause else f"{failed[0]}: {check.why}"
         yield from file_call_sentences(run)
+        yield from short_file_sentences(run)
     elif unmet:
         yield _unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)

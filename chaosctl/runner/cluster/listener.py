@@ -9,6 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from chaosctl.analysis.history.event_types.runner import (
+    FileCutShort,
     FileStepSeen,
     MalformedLine,
     NodeProblem,
@@ -114,6 +115,14 @@ class FileStepReport(msgspec.Struct, tag_field="type", tag="file_step"):
     count: int
 
 
+class ShortFileReport(msgspec.Struct, tag_field="type", tag="file_cut_short"):
+    """An adapter tells what a power cut has done to a file. See `FileCutShort`."""
+
+    file: str
+    size_before: int
+    size_after: int
+
+
 class UnseenWritesReport(msgspec.Struct, tag_field="type", tag="unseen_writes"):
     """An adapter tells of a way to write that it cannot watch. See `WritesUnseen`."""
 
@@ -158,6 +167,7 @@ _decode_report = msgspec.json.Decoder(
     | PointReport
     | FileStepReport
     | UnseenWritesReport
+    | ShortFileReport
     | ProblemReport
     | StepReport
     | ActionReport
@@ -222,7 +232,7 @@ class NodeListener:
                 self._members.saw_damage(node, report.file, report.offset)
             case PointReport():
                 self._on_point(node, report, envelope)
-            case FileStepReport() | UnseenWritesReport():
+            case FileStepReport() | ShortFileReport() | UnseenWritesReport():
                 self._on_files(node, report)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
@@ -239,7 +249,10 @@ class NodeListener:
         if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
             self._lateness.saw_sync(node, report.late_ns)
 
-    def _on_files(self, node: str, report: FileStepReport | UnseenWritesReport) -> None:
+    def _on_files(self, node: str, report: FileStepReport | ShortFileReport | UnseenWritesReport) -> None:
+        if isinstance(report, ShortFileReport):
+            self._journal.event(FileCutShort, node=node, **msgspec.structs.asdict(report))
+            return
         if isinstance(report, UnseenWritesReport):
             self._journal.event(WritesUnseen, node=node, mechanism=report.mechanism, path=report.path)
             return

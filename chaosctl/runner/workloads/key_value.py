@@ -145,6 +145,9 @@ class KeyValue(Workload):
         self._read_back_count = len(self._keys_set_aside)
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
 
+    def read_all_back(self) -> None:
+        self._read_back_count = 0
+
     def keys_of(self, invocation: Invocation) -> list[Key]:
         return [invocation.value[0]]
 

@@ -260,6 +260,9 @@ class Workload:
         """Return the operations that read the state after a fault. By default, these are the final reads."""
         return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
 
+    def read_all_back(self) -> None:
+        """Make the next `read_back` cover the older data too, if it leaves out what it has read before."""
+
     # Optional hooks.
 
     settle: ClassVar[float] = 0.0

@@ -32,6 +32,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
+from chaosctl.node.file_points import STOP
 from chaosctl.node.host import ArmedPoint, FileDamage, read_settings
 from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
 from chaosctl.services.adapter.actions import Actions
@@ -49,6 +50,7 @@ from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.slow_disk import SlowDisk
+from chaosctl.services.linux.unsynced import finish_power_cut
 from chaosctl.services.linux.wall_clock import WallClock, exempt_this_process
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
@@ -87,12 +89,12 @@ def _run_node(instructions: Instructions) -> NoReturn:
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
     is_first_start = settings.incarnation == 0
+    output = _Output(instructions.node.name, settings.incarnation)
     if can_lose_power(data_folder) and not is_first_start:
-        _restore_power(data_folder, instructions.start_timeout)
+        _restore_power(data_folder, instructions.start_timeout, output)
 
     programs = ServicePrograms()
     driver = SystemDriver(instructions, abort_run)
-    output = _Output(instructions.node.name, settings.incarnation)
     disk = SlowDisk(instructions.disk_calls, output.report_delayed_sync)
     disk_errors = DiskErrors(data_folder, output.report_disk_error)
     clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
@@ -119,7 +121,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
 
-    files.is_recovering = False
+    files.phase = ""
     init = msgspec.json.decode(sys.stdin.buffer.readline())
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
@@ -130,9 +132,11 @@ def _run_node(instructions: Instructions) -> NoReturn:
 # Starting the service.
 
 
-def _restore_power(data_folder: Path, timeout_s: float) -> None:
+def _restore_power(data_folder: Path, timeout_s: float, output: _Output) -> None:
     try:
         restore_power(data_folder, timeout_s)
+        for short_file in finish_power_cut(data_folder):
+            output.tell_runner(mask(msgspec.to_builtins(short_file)))
     except OSError as error:
         abort_run(f"cannot mount the disk after the power cut: {error}")
 
@@ -200,6 +204,7 @@ def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions:
                 act = msgspec.convert(message["body"], Act)
                 threading.Thread(target=_act, args=(actions, act, output), daemon=True).start()
             case "terminate":
+                files.phase = STOP
                 programs.terminate(when_ended=partial(output.report, TERMINATED))
             case "exit":
                 workers.finish()

@@ -18,10 +18,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from chaosctl.node.file_points import HOLD_S, NUMBER, FileStep, matches
+from chaosctl.node.file_points import HOLD_S, NUMBER, RECOVERY, FileStep, matches
 from chaosctl.node.host import ArmedPoint
 from chaosctl.services.linux.call_filter import Call, answer, signals_interrupt_held_calls
 from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, step_of
+from chaosctl.services.linux.unsynced import note_tail, tear_at
 from chaosctl.support.capabilities import access_to_process
 from chaosctl.support.masking import mask
 from chaosctl.support.process_tree import descendants, signal_tree
@@ -35,6 +36,7 @@ MAX_NAMES_OF_A_LENGTH = 16
 """Random names have the same length. So many show their pattern, and more would only crowd out the other steps."""
 
 MAX_UNSEEN_WRITES = 8
+MAX_UNSYNCED_FILES = 10_000
 
 
 class FileWatcher:
@@ -48,12 +50,13 @@ class FileWatcher:
         *,
         is_restart: bool,
     ) -> None:
-        self.is_recovering = is_restart
+        self.phase = RECOVERY if is_restart else ""
         self._folder = os.path.realpath(data_folder)
         self._send = send
         self._lock = threading.Lock()
         self._passes = dict.fromkeys(armed, 0)  # Of each armed point, since it was armed or the node has started.
         self._is_holding = False
+        self._synced_sizes: dict[str, int] = {}  # Of each file with unsynced writes, before the first of them.
         self._last_calls: list[tuple[FileStep, int]] = []  # Each with how often it came.
         self._counts: dict[tuple[str, int], Counter[str]] = {}  # By call and length, and then by name.
         self._unseen_writes: set[UnseenWrites] = set()
@@ -79,18 +82,37 @@ class FileWatcher:
         if not isinstance(found, FileStep):
             return False
 
-        step = found._replace(path=mask(found.path), new_path=mask(found.new_path), is_recovery=self.is_recovering)
+        step = found._replace(path=mask(found.path), new_path=mask(found.new_path), phase=self.phase)
         with self._lock:
-            self._count(step)
-            for armed, side in self._due_points(step):
-                if armed.action != "crash":
-                    self._report_point(armed, step, side)
-                elif not self._is_holding:
-                    self._is_holding = True
-                    threading.Timer(HOLD_S, self._stop_at, (armed, step, side, filter_fd, call)).start()
-                    return True
+            if self._may_tear(step) and self._hold_if_due(step._replace(call="tear"), filter_fd, call):
+                return True
+            if self._hold_if_due(step, filter_fd, call):
+                return True
             self._remember(step)
         return False
+
+    def _hold_if_due(self, step: FileStep, filter_fd: int, call: Call) -> bool:
+        """Count a step, and return whether a crash is due at it. Its call then stays without an answer."""
+        self._count(step)
+        for armed, side in self._due_points(step):
+            if armed.action != "crash":
+                self._report_point(armed, step, side)
+            elif not self._is_holding:
+                self._is_holding = True
+                threading.Timer(HOLD_S, self._stop_at, (armed, step, side, filter_fd, call)).start()
+                return True
+        return False
+
+    def _may_tear(self, step: FileStep) -> bool:
+        """Follow the size of a file, and return whether this step syncs an append that crosses a block boundary."""
+        synced_size = self._synced_sizes.pop(step.path, None)
+        try:
+            size = os.stat(os.path.join(self._folder, step.path)).st_size
+        except OSError:
+            return False
+        if step.call == "write" and len(self._synced_sizes) < MAX_UNSYNCED_FILES:
+            self._synced_sizes[step.path] = size if synced_size is None else synced_size
+        return step.call == "sync" and synced_size is not None and tear_at(synced_size, size) is not None
 
     def _inspect(self, call: Call) -> FileStep | UnseenWrites | None:
         try:
@@ -122,6 +144,8 @@ class FileWatcher:
                 answer(filter_fd, call)
             for pid in descendants(os.getpid()):
                 signal_tree(pid, signal.SIGSTOP)
+            if step.call == "tear":
+                note_tail(Path(self._folder), step.path)
             if side == "post":
                 answer(filter_fd, call)
                 _wait_until_stopped(call.thread_id)

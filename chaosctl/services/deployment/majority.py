@@ -20,13 +20,22 @@ class Majority:
     def __init__(self, parts: Parts[ServiceExperiment], *, elect: bool) -> None:
         self.peers = failover_peers(parts.experiment)
         self.has_missed_election = False
-        """Whether a wait for a leader was in vain. The run cannot pass then, so one such wait is enough."""
+        """Whether a wait for a leader was in vain. One such wait is enough for a step."""
+        self.has_missed_answer = False
+        """Whether the others served nothing, after an earlier fault had taken one of them away."""
         self._parts = parts
         self._elect = elect
         self._active: dict[int, FaultRow] = {}
         self._served_ns: dict[str, int] = {}  # For each node, when the newest operation that it answered was sent.
         self._indispensable: set[frozenset[str]] = set()  # Without each of these groups, a wait was in vain.
+        self._earlier_absent: set[str] = set()
+        self._is_last_try = False
         parts.clients.on_outcome.append(self._saw_outcome)
+
+    def begin_step(self, *, is_last_try: bool) -> None:
+        """Forget what the previous step has missed."""
+        self.has_missed_election = self.has_missed_answer = False
+        self._is_last_try = is_last_try
 
     def saw_fault(self, row: FaultRow) -> None:
         if row.phase == "applied":
@@ -65,7 +74,10 @@ class Majority:
         parts.journal.activity.wait_for(f"an answer without {abbreviate(sorted(away))}", parts.recovery_timeout_ns)
         await parts.clock.wait_while(serves_nothing, timeout_ns=parts.recovery_timeout_ns)
         if serves_nothing():
-            self._indispensable.add(away)
+            self.has_missed_answer = not others.isdisjoint(self._earlier_absent)
+            if self._is_last_try or not self.has_missed_answer:
+                self._indispensable.add(away)
+        self._earlier_absent |= away
 
     def _saw_outcome(self, _invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         if row.is_answer:

@@ -23,13 +23,13 @@ from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
-from chaosctl.node.file_points import RECOVERY
+from chaosctl.node.file_points import RECOVERY, STOP
 from chaosctl.node.pattern import majority
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recording.clock import POLL_NS
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority
-from chaosctl.services.experiment.step import Step
+from chaosctl.services.experiment.step import Step, is_clean_stop
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 
 POINT_WAIT_NS = 8 * NS_PER_S
@@ -46,6 +46,11 @@ finds data of each age that no later write hides, and a long wait still uses few
 
 MAX_RETURN_NS = 10 * NS_PER_S
 """How long the new majority may take to start, and then to serve. Some systems do neither until all nodes have met."""
+
+
+def lag_name(step: Step) -> str:
+    """Return the name of the fault that keeps a minority down before a crash with the sole copy."""
+    return f"lag-before-{step.name}"
 
 
 @dataclass
@@ -71,15 +76,17 @@ class PointStep:
         # A queue keeps its messages, but clients that keep their lock would make the service write nothing.
         self._workload.is_holding = not self._workload.exclusive
         laggards, witnesses = self._other_replicas(nodes)
-        lag = self._take_away(laggards, f"lag-before-{self.step.name}")
+        lag = self._take_away(laggards, lag_name(self.step))
         if lag:
             await self._wait_for_majority()
 
         crashed = absence = None
-        for before, crash in zip([None, *faults], faults, strict=False):
-            if not isinstance(crash, Crash):
-                continue
-            planned = await self._crash(crash, before, crashed)
+        for position, crash in enumerate(faults):
+            before = faults[position - 1] if position else None
+            later = faults[position + 1 :]
+            if not isinstance(crash, Crash) or (later and _is_hit_by(crash, later[0])):
+                continue  # `_crash` starts this fault, once it has armed the point in it.
+            planned = await self._crash(crash, before, crashed, stops_next=any(map(is_clean_stop, later)))
             if not planned.occurrence_count:
                 break
             crashed = planned
@@ -88,6 +95,7 @@ class PointStep:
                 absence = self._take_away(witnesses, f"{self.step.name}-with-sole-copy")
                 self.schedule.end_hold(lag)
         self._workload.is_holding = True
+        self._clients.is_load_paused = False
         await self._restart(crashed)
         if lag:  # It is still active if the point has not come.
             self.schedule.end_hold(lag)
@@ -97,10 +105,20 @@ class PointStep:
             self._members.may_fail_to_start_until_ns = self._clock.now_ns() + MAX_RETURN_NS
         await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
 
-    async def _crash(self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None) -> PlannedFault:
+    async def _crash(
+        self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None, *, stops_next: bool
+    ) -> PlannedFault:
         """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
         if not crashed and not (self.is_first and self.step.fault.file_point):
             await self._write_for(BUSY_NS)
+        if stops_next and not crash.file_point:  # A request after the restart could repair what the stop would lose.
+            self._clients.is_load_paused = True
+            await self._clients.finish_earlier_operations()
+        if is_clean_stop(crash) or crash.file_point.startswith(STOP):
+            await self._restart(crashed)
+            await self._clock.wait_while(self._members.is_any_starting, timeout_ns=self._members.init_timeout_ns)
+            return await self._stop(crash, before)
+
         planned = self.schedule.add(crash, has_timer=False)
         await self._restart(crashed)
         if isinstance(before, Operator):
@@ -120,6 +138,18 @@ class PointStep:
             self._workload.set_data_aside()
             keys_ns = round(keys_ns * KEYS_GROWTH)
         self.schedule.withdraw(planned)
+        return planned
+
+    async def _stop(self, crash: Crash, before: FaultTable | None) -> PlannedFault:
+        """Apply a clean stop, or a crash at a point within the clean stop `before` it. Return when the node is down."""
+        planned = self.schedule.add(crash, has_timer=False)
+        stop = self.schedule.add(before, has_timer=False) if before and _is_hit_by(before, crash) else None
+        members = [self._members.by_name[node] for node in self.schedule.resolve(crash.target or [])]
+        self._journal.activity.wait_for("the node to stop")
+        await self._clock.wait_while(lambda: any(member.is_exiting for member in members))  # `kill_after` bounds this.
+        self.schedule.withdraw(planned)
+        if stop:
+            self.schedule.end_hold(stop)
         return planned
 
     async def _restart(self, crashed: PlannedFault | None) -> None:
@@ -175,3 +205,8 @@ class PointStep:
         )
         if tally.answered >= enough and self._workload.idempotent:  # A lock has no reads, and must stay held.
             await self.recovery.read_back(self._clock.now_ns() + MAX_RETURN_NS)
+
+
+def _is_hit_by(fault: FaultTable, crash: FaultTable) -> bool:
+    """Return whether a fault is a clean stop, within which the crash has its point."""
+    return is_clean_stop(fault) and crash.file_point.startswith(STOP)

@@ -10,6 +10,7 @@ from chaosctl.faults import FAULTS
 from chaosctl.faults.node_faults import Crash
 from chaosctl.services.experiment.connections import failover_peers, has_peers, transport_of
 from chaosctl.services.experiment.model import NO_WORKLOAD, ServiceExperiment, ServiceSystem
+from chaosctl.services.experiment.step import is_clean_stop
 
 ONLY_BETWEEN_SERVICES = "the default faults hit only links between services"
 
@@ -53,7 +54,28 @@ def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> l
     tried |= {"power-cut" for fault in experiment.faults if isinstance(fault, Crash) and fault.disk == POWER_CUT}
     meaningless = {"stall", "disconnect", "command", "operator", "disk", *([] if experiment.has_labels else ["status"])}
     kinds = [kind for kind in (*FAULTS, "power-cut") if kind not in {*tried, *left_out, *meaningless}]
-    return [*kinds, "slow disks", "disk errors", "damaged files", "SIGTERM"]
+    kinds += ["slow disks", "disk errors", "damaged files"]
+    if not any(map(is_clean_stop, experiment.faults)):
+        kinds.append("SIGTERM")
+    return kinds
+
+
+def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
+    """Return the nodes that lose power after the final reads, because "no-fsync" has spared them the other cuts.
+
+    That promise excuses the loss of recent writes, and not a store that never starts again.
+    """
+    promises, system = experiment.expect.promises, experiment.system
+    is_planned = any(fault.adaptive for fault in experiment.faults)
+    is_search = experiment.generated.drawn_faults or experiment.has_file_point
+    if "no-fsync" not in promises or "no-power-safety" in promises or not is_planned or is_search:
+        return []
+    if why_no_crash_points(experiment):  # Then chaosctl has no disks, or the program keeps nothing on them.
+        return []
+    nodes: list[str] = []
+    for name in watched_services(system):
+        nodes += system.replicas()[name]
+    return nodes
 
 
 def watched_services(system: ServiceSystem) -> list[str]:
@@ -115,6 +137,7 @@ def _of_election(system: ServiceSystem, left_out: dict[str, str]) -> dict[str, s
         why_forgetful = "the nodes get no {data} folder in which to keep their terms"
     if why_forgetful:
         reasons |= dict.fromkeys(("restart-in-partition", "miss-election", "crash-all", "power-cut"), why_forgetful)
+        reasons |= {f"stop-{node}": why_forgetful for node in system.node_names()}
     return reasons
 
 

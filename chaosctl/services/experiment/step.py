@@ -15,13 +15,16 @@ An action may be the second fault too:
     partition + operator  The action begins before the nodes have noticed the partition.
 
 A crash at a point of the program's files joins an action or a crash with the same `at` and `target`. It then hits that
-action, or the recovery from that crash. Such a *chain* may have more than two faults.
+action, that clean stop, or the recovery from that crash. Such a *chain* may have more than two faults. A clean stop
+joins a crash in the same way: the node then crashes, starts and stops with no request in between.
 """
 
 from collections.abc import Sequence
+from functools import reduce
 from typing import NamedTuple, cast
 
 from chaosctl.experiment.fault_table import FaultTable, When, fault_names
+from chaosctl.experiment.validation.scope import FOLLOWER
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
@@ -40,14 +43,22 @@ class Step(NamedTuple):
     later: tuple[Crash, ...] = ()
     """The rest of a chain."""
 
+    @classmethod
+    def of(cls, faults: Sequence[FaultTable]) -> "Step":
+        """Return the step of faults that are known to belong together."""
+        first, *others = faults
+        return reduce(cls.followed_by, cast("list[Crash | Operator]", others), cls(first))
+
     @property
     def faults(self) -> list[FaultTable]:
         return [self.fault, self.second, *self.later] if self.second else [self.fault]
 
     @property
     def is_chain(self) -> bool:
-        """Whether it crashes its target at a point of that node's files."""
+        """Whether it crashes its target at a point of that node's files, or stops it right after a restart."""
         last = self.faults[-1]
+        if self.second and is_clean_stop(last):
+            return isinstance(self.fault, Crash) and not self.fault.is_failover()
         return isinstance(last, Crash) and bool(last.file_point and last.target)
 
     def followed_by(self, fault: Crash | Operator) -> "Step":
@@ -64,19 +75,37 @@ class Step(NamedTuple):
         last = self.faults[-1]
         if last.when == NEVER:
             return "only writes"
-        return f"{self.name} {describe_point(last.file_point)}" if self.is_chain else self.name
+        return f"{self.name} {describe_point(last.file_point)}" if last.file_point else self.name
 
     @property
     def holds_syncs(self) -> bool:
         is_slow_disk = isinstance(self.fault, Disk) and self.fault.mode == "slow"
         return is_slow_disk and (self.second is not None or self.fault.adaptive)
 
-    @property
-    def needs_successor(self) -> bool:
-        """Whether it takes the leader away for so long that another node must take over."""
-        return self.fault.is_failover() or (
-            isinstance(self.fault, Delay) and self.second is not None and self.second.target == "leader"
-        )
+    def with_follower(self, node: str) -> "Step":
+        """Return it with this node in place of the word "follower". Without a node, the word stays."""
+        if not node:
+            return self
+        faults = []
+        for fault in self.faults:
+            keys = [key for key in ("target", "source", "dest", "groups") if getattr(fault, key, None)]
+            faults.append(fault.model_copy(update={key: _with_follower(getattr(fault, key), node) for key in keys}))
+        return Step.of(faults)
+
+    def again(self) -> "Step":
+        """Return its repetition, whose faults have names of their own."""
+        return Step.of([fault.model_copy(update={"name": f"{fault.name}-again"}) for fault in self.faults])
+
+
+def _with_follower(names: object, node: str) -> object:
+    if isinstance(names, list) and names.count(FOLLOWER) <= 1:  # Several of them mean different nodes.
+        return [_with_follower(name, node) for name in names]
+    return node if names == FOLLOWER else names
+
+
+def is_clean_stop(fault: FaultTable) -> bool:
+    """Return whether a fault asks its target to stop, as a deployment does."""
+    return isinstance(fault, Crash) and fault.signal == "TERM"
 
 
 def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
@@ -92,7 +121,7 @@ def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
 
 
 def _joins(step: Step, fault: Crash | Operator) -> bool:
-    if not Step(fault).is_chain:
+    if not step.followed_by(fault).is_chain:
         return not step.second and _form_pair(step.fault, fault)
     return fault.at is not None and all(
         isinstance(each, Crash | Operator)

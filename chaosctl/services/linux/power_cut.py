@@ -24,6 +24,7 @@ from pathlib import Path
 from chaosctl.runner.data_folders import BACKING_STORE_NAME
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.services.linux.programs import find_program, python_command
+from chaosctl.services.linux.unsynced import note_sizes
 from chaosctl.support.errors import MissingRequirement, pip_install_command
 from chaosctl.support.libc import call_libc
 
@@ -84,6 +85,7 @@ def cut_power(folder: Path) -> None:
 
     # A killed PostgreSQL leaves shared memory behind. Remove it now, because the file that names it may not survive.
     remove_shared_memory(folder)
+    note_sizes(folder)
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
@@ -125,7 +127,8 @@ def _create_ext4_disk(folder: Path) -> None:
 def _mount(folder: Path) -> None:
     # noinit_itable keeps Linux from zeroing the inode tables in the background.
     # barrier=0 skips flushes of the host's disk, which never loses power.
-    options = "loop,noinit_itable,barrier=0"
+    # noauto_da_alloc stops ext4 from writing out a file that replaces another one, which hides a missing sync.
+    options = "loop,noinit_itable,barrier=0,noauto_da_alloc"
     image = folder.with_name(BACKING_STORE_NAME)
     _run_or_raise("mount", "-t", "ext4", "-o", options, str(image), str(folder))
 

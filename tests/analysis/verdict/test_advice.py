@@ -69,7 +69,6 @@ PROVOCATIONS = {
     "no operation": (STORE, "workload.rate=0"),
     "few operations": (BANK, "workload.rate=1", "duration=100ms", "grace=1ms", "workload.options.audits=0.7"),
     "only reads": (BANK, "workload.rate=200", "workload.options.audits=1"),
-    "node down throughout": (STORE, "grace=0s", with_faults(CRASH)),
     "script that aborts": (BANK, with_script(transfer(10**9))),
     "script within a fault": (BANK, with_script(transfer(1)), with_faults(CRASH | {"restart_after": "300ms"})),
     "script that never starts": (
@@ -184,11 +183,10 @@ def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate,
 
 @pytest.mark.thorough
 def test_a_participant_that_waits_for_ever_is_not_offered_more_time(simulate):
-    faults = with_faults(LOSS | {"message": "commit"})
+    faults = with_faults(CRASH | {"when": {"point": "transaction-manager.decision:pre#9"}, "restart_after": "50ms"})
     checks = simulate(
         BANK, seed=1, overrides=["system.broken=no-retry", "system.options.accounts=2", faults]
     ).finished.verdict.checks
-    print({name: check.why for name, check in checks.items() if check.result != "pass"})
     assert checks["progress"].result != "pass"
     assert "recovery_timeout =" not in checks["progress"].why
 

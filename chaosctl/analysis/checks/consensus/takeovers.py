@@ -16,12 +16,11 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.event_types.runner import StepRepeated
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import LeaderFailure, Overlap, leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.analysis.history.quorums import Quorum
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
@@ -49,19 +48,21 @@ class LeaderReplaced:
     The result is unknown if the design may explain that none did: the old leader still holds its claim, as with a lock
     that never expires, or the other nodes are no majority.
 
-    The faults of the default plan follow each other quickly, so a standby may still be catching up. The first time
-    that no node takes over, the plan repeats the fault after a rest of `recovery_timeout`. Only that repetition counts.
+    The faults of the default plan follow each other quickly, so a standby may still be catching up. If no node
+    takes over, the plan repeats the fault after a rest of `recovery_timeout`. Only that repetition counts.
     """
 
     harm = Harm("leader left without a successor", is_outage=True)
     timing = Timing.TRUE_TIMES
-    needs = (CompleteRun(), AwaitedTakeover())
+    needs = (AwaitedTakeover(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         failures = _counted_failures(recording)
         result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
+        result = CompleteRun().unmet_in(recording) or result  # An interrupt prevents a pass, but undoes no violation.
         for fault, old_term, successor in failures:
-            if successor:
+            had_its_time = recording.complete or fault.end_ns - fault.start_ns >= recording.info.recovery_timeout_ns
+            if successor or not had_its_time:
                 continue
             waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
             why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
@@ -155,5 +156,5 @@ def _unless_machine_was_busy(finding: CheckResult, recording: Recording, start_n
 
 
 def _counted_failures(recording: Recording) -> list[LeaderFailure]:
-    repeated = {event.fault for event in events_of(recording, StepRepeated)}
+    repeated = first_tries(recording)
     return [failure for failure in leader_failures(recording) if failure.fault.row.name not in repeated]

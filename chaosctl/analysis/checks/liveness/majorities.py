@@ -17,13 +17,14 @@ from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.history.event_types.runner import PastNetwork, StepRepeated
+from chaosctl.analysis.history.event_types.runner import PastNetwork
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.majorities import FAULT_ONSET_NS, ClusterState
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE, as_suspected, suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
@@ -47,11 +48,13 @@ class MajorityGoesOn:
 
     A store fails if it serves nothing for `recovery_timeout` whichever node is away. If only one node stops it, as a
     fixed primary does, it passes, and the report names that single point of failure.
+
+    An `adaptive` step in which the majority does not go on is repeated after a rest, and only that repetition counts.
     """
 
     rank = Rank.PROGRESS
     timing = Timing.TRUE_TIMES
-    needs = (CompleteRun(),)
+    needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
         if not recording.info.peers:
@@ -59,8 +62,11 @@ class MajorityGoesOn:
         if finding := most_severe([*_judge_election(recording), _judge_store(recording)]):
             is_unsure = events_of(recording, PastNetwork)
             return as_suspected(finding, "But the faults may have hit other links too.") if is_unsure else finding
+        if unknown := CompleteRun().unmet_in(recording):  # Only now, because no interrupt undoes a violation.
+            return unknown
         why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
-        return passed(why, faults=len(Phases.of(recording).faults))
+        result = passed(why, faults=len(Phases.of(recording).faults))
+        return replace(result, leaderless_ns=_longest_first_miss_ns(recording))
 
 
 def single_points_of_failure(recording: Recording) -> Iterator[str]:
@@ -111,7 +117,8 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
     for with_starting in (False, True):
         for each in _times_without_leader(recording, with_starting=with_starting):
             is_ended_by_leader = each.end_ns in victories_ns
-            if each.length_ns < timeout_ns + POLLING_MARGIN_NS * is_ended_by_leader:
+            needed_ns = timeout_ns + POLLING_MARGIN_NS if is_ended_by_leader else timeout_ns
+            if each.length_ns < needed_ns or each.fault.row.name in first_tries(recording):
                 continue
             names = name_nodes(sorted(each.nodes))
             why = f"{names} were a healthy majority, but had no leader {each.phrase}."
@@ -126,13 +133,21 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
                 yield as_suspected(finding, "One of them was not `ready` yet, so it may still have been starting.")
 
 
+def _longest_first_miss_ns(recording: Recording) -> int:
+    """Return the longest time without a leader in a step that was repeated. It is no failure, but it is downtime."""
+    repeated = first_tries(recording)
+    if not (repeated and recording.info.peers_elect):
+        return 0
+    standstills = _times_without_leader(recording, with_starting=False)
+    return max((each.length_ns for each in standstills if each.fault.row.name in repeated), default=0)
+
+
 def _times_without_leader(recording: Recording, *, with_starting: bool) -> Iterator[_Standstill]:
     """Yield each time under faults in which one majority stayed healthy, and lacked a leader.
 
     `with_starting` counts a restarted node before it is ready, because many nodes are ready only with a leader.
     """
     info, faults, terms = recording.info, Phases.of(recording).faults, terms_of(recording)
-    repeated = {event.fault for event in events_of(recording, StepRepeated)}
     downtimes = [
         (node, each.died_ns, each.started_ns if with_starting else each.ready_ns)
         for node, of_node in downtimes_of(recording).items()
@@ -145,7 +160,7 @@ def _times_without_leader(recording: Recording, *, with_starting: bool) -> Itera
     for start_ns, end_ns in pairwise(sorted({time_ns for span in spans for time_ns in span})):
         active = [fault for fault in faults if fault.start_ns <= start_ns < fault.end_ns]
         begun = [term for term in terms if term.start_ns <= start_ns]
-        if not (active and begun) or any(fault.row.name in repeated for fault in active):
+        if not (active and begun):
             continue
         ended = [fault.row for fault in faults if fault.end_ns <= start_ns]
         down = {node for node, died_ns, back_ns in downtimes if died_ns <= start_ns < back_ns}
@@ -195,7 +210,7 @@ def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
     for fault in faults:
         start_ns, end_ns = fault.start_ns, fault.end_ns
         is_alone = sum(each.start_ns < end_ns and start_ns < each.end_ns for each in faults) == 1
-        if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS:
+        if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS or fault.row.name in first_tries(recording):
             continue
         ended = [each.row for each in faults if each.end_ns <= start_ns]
         down = nodes_down_at(recording, start_ns + FAULT_ONSET_NS)

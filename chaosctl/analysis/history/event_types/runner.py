@@ -225,9 +225,24 @@ class StepEnded(RunnerEvent):
 
 
 class StepRepeated(RunnerEvent):
-    """No node took over in a fault of the default plan, so it is repeated after `recovery_timeout` without faults."""
+    """The system did not go on in an `adaptive` step, so that is repeated after `recovery_timeout` without faults."""
 
-    fault: str
+    faults: tuple[str, ...]
+    """The names of the faults of the first try."""
+
+
+class LastPowerCut(RunnerEvent):
+    """After the final reads of a service that promises "no-fsync", these nodes lost power, and must serve again."""
+
+    nodes: tuple[str, ...]
+
+
+class FileCutShort(RunnerEvent):
+    """A power cut has emptied a file, or has torn an append to it. The sizes are in bytes."""
+
+    file: str
+    size_before: int
+    size_after: int
 
 
 class FaultLengthened(RunnerEvent):

@@ -1,0 +1,94 @@
+"""What the stops of real programs have shown: the cost of a deployment, and what a power cut did to their files."""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.event_types.runner import FileCutShort, Killed, StepRepeated
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, recorded_steps
+from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.faults.node_faults import Crash
+from chaosctl.reports.details.aftermath import blamed_faults
+from chaosctl.reports.summary.rows import Row, number_text
+from chaosctl.support.text import abbreviate
+from chaosctl.support.units import to_ns
+
+
+def deployment_rows(run: StoredRun) -> list[Row]:
+    """Return what it cost the clients that nodes were stopped cleanly, one at a time."""
+    steps = [step for step, _stop in _clean_stops(run.recording) if len(step.faults[0].row.targets) == 1]
+    calls = []
+    for call in workload_calls(run.recording):
+        if any(step.faults[0].start_ns <= call.ended_ns and call.due_ns < step.end.time for step in steps):
+            calls.append(call)
+    if not calls or not run.metrics:
+        return []
+
+    failed_count = sum(not call.is_in_time for call in calls)
+    names = {step.end.fault for step in steps}
+    downtimes = [value for value in run.metrics.values_of("downtime") if value.fault in names]
+    note = ""
+    if downtimes:
+        note = "downtime " + number_text(run, "downtime", max(downtimes, key=lambda value: value.value or 0))
+    nodes = {step.faults[0].row.targets[0] for step in steps}
+    restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
+    return [Row("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
+
+
+def ignored_signals(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if a node was killed because it had not stopped in time."""
+    grace_by_node = {}
+    for step, stop in _clean_stops(recording):
+        fault = step.faults[0]
+        deadline_ns = fault.start_ns + to_ns(stop.kill_after)
+        for kill in events_of(recording, Killed):
+            if kill.node in fault.row.targets and deadline_ns <= kill.time <= step.end.time and step.end.has_recovered:
+                grace_by_node[kill.node] = stop.kill_after
+    if grace_by_node:
+        nodes, grace_s = abbreviate(sorted(grace_by_node)), min(grace_by_node.values())
+        yield f"{nodes} did not exit within {grace_s:g} s of SIGTERM, and had to be killed."
+
+
+def repeated_steps(recording: Recording) -> Iterator[str]:
+    """Yield a sentence for each step in which the system stood still at the first try."""
+    for step in events_of(recording, StepRepeated):
+        yield (
+            f"The system did not go on in {step.faults[0]}. It may still have been recovering from the step before, so"
+            " only a repetition after a rest counts."
+        )
+
+
+def short_file_sentences(run: StoredRun) -> Iterator[str]:
+    """Yield what the power cut that is to blame for a failure did to the files of one node."""
+    recording = run.recording
+    if cut := fatal_last_power_cut(recording):
+        files = [file for file in events_of(recording, FileCutShort) if file.time >= cut.time]
+    else:
+        blamed = blamed_faults(run)
+        files = [
+            file for file in events_of(recording, FileCutShort) if last_fault_before(file.time, recording) in blamed
+        ]
+
+    emptied = []
+    for file in files:
+        if file.node != files[0].node:
+            continue
+        if file.size_after:
+            yield f'The power cut kept {file.size_after} of {file.size_before} bytes of "{file.file}" at {file.node}.'
+        else:
+            emptied.append(f'"{file.file}"')
+    if emptied:
+        yield (
+            f"The power cut left {abbreviate(emptied)} at {files[0].node} empty: the name was on disk, but the content"
+            " had no fsync. A file that replaces another needs one before its rename. A default ext4 may hide that."
+        )
+
+
+def _clean_stops(recording: Recording) -> Iterator[tuple[RecordedStep, Crash]]:
+    """Yield the steps whose only fault is a SIGTERM."""
+    for step in recorded_steps(recording):
+        fault = step.faults[0].row.fault
+        if len(step.faults) == 1 and isinstance(fault, Crash) and fault.signal == "TERM":
+            yield step, fault
