@@ -34,8 +34,6 @@ class Control(Protocol):
     """The state of a running system, and the operations that disturb it."""
 
     nodes: tuple[str, ...]
-    voters: tuple[str, ...]
-    """The nodes that count for a majority."""
     failover_group: tuple[str, ...]
     """The leader and its standbys, if the system has such a group."""
     servers: tuple[str, ...]
@@ -64,6 +62,9 @@ class Control(Protocol):
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Any:
         """Run an action at that time of the run."""
+
+    def voters(self) -> tuple[str, ...]:
+        """Return the nodes that count for a majority now."""
 
     def leaders(self) -> list[str]:
         """Return the running nodes that claim to be leader: highest term first, then most recent first."""

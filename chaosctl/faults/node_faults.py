@@ -546,7 +546,8 @@ class Operator(NodeFault):
     def clause(self, hit: Hit, names: Names) -> str:
         if hit.is_upgrade:
             return f'an operator restarts {names.of(hit.targets)} for "{self.command}"'
-        return f'an operator sends "{self.command}" to {names.of(hit.targets)}'
+        command = " ".join([self.command, *self.arguments.values()])
+        return f'an operator sends "{command}" to {names.of(hit.targets)}'
 
 
 def _targets_involved_in_trigger(occurrence: Occurrence) -> list[str]:

@@ -190,6 +190,8 @@ def _followers(control: Control) -> list[str]:
         return []
     peers = [set(hosts) - leaders for hosts in control.placement.values() if leaders.intersection(hosts)]
     peers.append(set(control.failover_group) - leaders)
+    if leaders.intersection(control.voters()):  # A spare follows nobody.
+        peers.append(set(control.voters()) - leaders)
     followers = min(filter(None, peers), key=len, default=set(control.nodes) - leaders)
     return [node for node in control.live() if node in followers]
 
@@ -209,8 +211,8 @@ def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
             candidates = running
         count = 1
     else:
-        candidates = [node for node in candidates if node in control.voters]
-        count = majority(len(control.voters))
+        candidates = [node for node in candidates if node in control.voters()]
+        count = majority(len(control.voters()))
         if keyword == "minority":
-            count = len(control.voters) - count  # The most nodes that still leave a majority: 2 of 5, but 1 of 4.
+            count = len(control.voters()) - count  # The most nodes that still leave a majority: 2 of 5, but 1 of 4.
     return control.random.sample(candidates, min(count, len(candidates)))

@@ -195,6 +195,12 @@ class Pattern:
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
+    changes_members: bool = False
+    """Whether its members obey the commands `add` and `remove` with the argument `node`, and report each change as
+    `members_committed`. The option `spares` then lists the nodes of `quorum_role` that are no members at first."""
+    operator_messages: tuple[str, ...] = ()
+    """Message types that only an operator's command causes. A search without commands aims no fault at them."""
+
     # What reports must know.
 
     price: Mapping[str, str] = field(default_factory=dict)

@@ -25,7 +25,7 @@ PATTERNS: dict[str, str] = {
     "paxos": "chaosctl.patterns.consensus.paxos:PAXOS",
     "bully": "chaosctl.patterns.elections.bully:BULLY",
     "ring": "chaosctl.patterns.elections.ring:RING",
-    "raft": "chaosctl.patterns.consensus.raft:RAFT",
+    "raft": "chaosctl.patterns.consensus.raft_members:RAFT_WITH_MEMBERS",
     "raft-election": "chaosctl.patterns.elections.raft_election:RAFT_ELECTION",
     "lease": "chaosctl.patterns.elections.lease:LEASE",
     "failure-detector": "chaosctl.patterns.elections.failure_detector:FAILURE_DETECTOR",

@@ -47,7 +47,7 @@ class FakeControl:
         self.has_labels = False
         self.has_adapters = False
         self.administrator = None
-        self.voters = self.nodes
+        self.voters = lambda: self.nodes
         self.failover_group = ()
         self.random = Random(seed)
         self.leaders_newest_first: list[str] = []

@@ -9,11 +9,12 @@ count. Enough is the design's own quorum, which is usually more than half:
 
 from bisect import bisect_right
 from collections.abc import Collection
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.consensus import MembersChanged
 from chaosctl.analysis.history.events import events_of, node_events
+from chaosctl.analysis.history.member_changes import committed_changes
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.pattern import majority
@@ -52,8 +53,9 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
     """
     info = recording.info
     changes = _changes_of_members(recording)
-    if change_count := bisect_right(changes, time_ns, key=attrgetter("time")):
-        return Quorum.more_than_half_of(changes[change_count - 1].members)
+    if change_count := bisect_right(changes, time_ns, key=itemgetter(0)):
+        _, members = changes[change_count - 1]
+        return Quorum.more_than_half_of(members)
 
     voters = info.peers or info.members or info.nodes
     if info.ignores_quorum:
@@ -65,8 +67,11 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
 
 
 @cached_per_recording
-def _changes_of_members(recording: Recording) -> list[MembersChanged]:
-    return events_of(recording, MembersChanged)
+def _changes_of_members(recording: Recording) -> list[tuple[int, list[str]]]:
+    """Return each time from which other members count. Committed ones are best, because a node may be out of date."""
+    if recording.info.changes_members:
+        return [(change.time_ns, change.members) for change in committed_changes(recording)]
+    return [(event.time, event.members) for event in events_of(recording, MembersChanged)]
 
 
 def _last_leader(recording: Recording, time_ns: int) -> str:

@@ -37,6 +37,7 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
+from chaosctl.analysis.history.member_changes import failed_changes
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT
@@ -118,6 +119,7 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
         untested_gaps += _gaps("unsteady", why_not_steady(recording) if recording.info.is_stepwise else ())
     else:
         untested_gaps += [*_gaps_of_ineffective_faults(recording), *_gaps("unsteady", why_not_steady(recording))]
+        untested_gaps += _gaps("no-change", (f"{change.text}." for change in failed_changes(recording)))
     if is_stopped:
         untested_gaps = []
     elif not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.

@@ -15,7 +15,7 @@ No client waits for a timer. As in etcd, a read begins a round of heartbeats, an
 periodic heartbeats keep the leader in office, and make up for lost messages.
 
 raft_election.py cites "the paper" (here sections 5.3 and 5.4) and "the thesis", and says which faults Raft survives.
-The names are those of the paper's figure 2. The log is never cut.
+The names are those of the paper's figure 2. The log is never cut. What an operator can do is in raft_members.py.
 """
 
 from typing import Annotated, Any, NamedTuple
@@ -265,8 +265,9 @@ class Replica(Voter):
             if appended.index > self.commit_index:
                 await self.advance_commit_index()
         elif appended.index < self.match_index[node]:
-            # The follower denies entries that it has confirmed. Either this refusal is old, or its disk lost them. In
-            # the second case it would refuse the next message too, so sending one at once would loop without a pause.
+            # The follower denies entries that it has confirmed. Either this refusal is old, or its disk lost them. To
+            # count on less is safe in both cases. They go with the next message, so that old refusals cause no flood.
+            self.match_index[node], self.next_index[node] = appended.index, appended.index + 1
             return
         else:
             # Continue after the index that the follower names, but never move forward because of a refusal.
@@ -279,7 +280,7 @@ class Replica(Voter):
 
         If five nodes have the log up to 9, 7, 7, 4 and 2, the third highest index, 7, is on a majority.
         """
-        durable_indexes = [self.synced_index] + [self.match_index[node] for node in self.peers]
+        durable_indexes = [self.synced_index] + [self.match_index[node] for node in self.peers if node in self.voters]
         index = sorted(durable_indexes, reverse=True)[self.quorum() - 1]
         if index > self.commit_index and self.may_commit(index):
             await self.commit_and_announce(index)
@@ -471,6 +472,8 @@ class RaftLogOptions(VoterOptions, frozen=True):
     """Maximum number of log entries in a message."""
     snapshot: int = 0
     """Number of log entries after which the store saves its state. 0 means never."""
+    spares: tuple[str, ...] = ()
+    """Nodes that are no members at first. They have no log, no vote and no clients until an operator adds them."""
 
 
 def is_overwritten(played: Played) -> bool:

@@ -1,7 +1,7 @@
 """Broken variants: common bugs in Raft; each overrides one step of the election or of log replication."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.consensus.raft import Replica
+from chaosctl.patterns.consensus.raft_members import Member
 from chaosctl.patterns.elections.fencing import NoFence
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.elections.raft_election import LEADER, Voter
@@ -72,7 +72,7 @@ ELECTION_BROKEN: dict[str, type[Role]] = {
 # Log replication.
 
 
-class CommitsOldTerms(Replica):
+class CommitsOldTerms(Member):
     """Commits an entry of an earlier term once a majority has it. A later leader can overwrite it (figure 8)."""
 
     violates = "leader-completeness"
@@ -81,7 +81,7 @@ class CommitsOldTerms(Replica):
         return True
 
 
-class AppendsUnsynced(Replica):
+class AppendsUnsynced(Member):
     """Confirms entries before they are on disk. A crash loses a committed entry."""
 
     violates = "linearizable"
@@ -90,4 +90,17 @@ class AppendsUnsynced(Replica):
         """Leave the entries to the next sync."""
 
 
-RAFT_BROKEN: dict[str, type[Role]] = {"old-term-commit": CommitsOldTerms, "append-unsynced": AppendsUnsynced}
+class ChangesAtOnce(Member):
+    """Changes the members before it has committed an entry of its own term. Two majorities then need not overlap."""
+
+    violates = "leader-completeness"
+
+    def may_change_members(self) -> bool:
+        return self.commit_index >= self.members_index
+
+
+RAFT_BROKEN: dict[str, type[Role]] = {
+    "old-term-commit": CommitsOldTerms,
+    "append-unsynced": AppendsUnsynced,
+    "change-at-once": ChangesAtOnce,
+}

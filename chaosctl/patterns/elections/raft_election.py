@@ -79,6 +79,8 @@ class RequestVote(Message):
 
     term: int
     last_log: LogEnd = msgspec.field(name="last")
+    is_handover: bool = False
+    """The leader itself has asked this node to take over (thesis, 3.10)."""
 
     caption = "request vote, term {term}"
 
@@ -207,7 +209,7 @@ class Voter(Role["VoterOptions"]):
             self.reset_election_timer()
             if self.state != LEADER:
                 await self.start_election()
-            elif self.options.check_quorum and len(self.active_followers | {self.node_id}) < self.quorum():
+            elif self.options.check_quorum and not self.leadership.is_majority(self.active_followers | {self.node_id}):
                 self.step_down("no-quorum")
             else:
                 self.active_followers = set()
@@ -286,7 +288,7 @@ class Voter(Role["VoterOptions"]):
 
     async def on_request_vote(self, request: RequestVote) -> None:
         """Vote for the first candidate of a term whose log is up to date. The vote is on disk before the answer."""
-        if self.options.check_quorum and self.hears_leader():
+        if self.options.check_quorum and self.hears_leader() and not request.is_handover:
             return  # Do not disturb a working leader (thesis, 4.2.3).
         self.enter_term(request.term)
         is_free = request.term == self.current_term and self.may_vote_for(request.src)
@@ -493,7 +495,7 @@ class Leadership:
 
     def is_majority(self, backers: set[str]) -> bool:
         """Return whether these voters are a majority, so that no other node can lead a newer term."""
-        return len(backers) >= self.voter.quorum()
+        return len(backers.intersection(self.voter.voters)) >= self.voter.quorum()
 
     async def answer_when_confirmed(self, request: Message) -> None:
         """Let a client wait for a round that begins after its question."""

@@ -11,6 +11,7 @@ from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.support.text import abbreviate
@@ -55,13 +56,17 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
 def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
     """Return a sentence if too few voters could reach each other at the end of a fault."""
     info = recording.info
-    voters = set(info.members) - {leader} - nodes_down_at(recording, fault.end_ns - 1)
+    members, needed = frozenset(info.members), info.takeover_quorum
+    if info.changes_members:
+        quorum = quorum_at(recording, fault.start_ns)
+        members, needed = quorum.voters, quorum.to_elect
+    voters = set(members) - {leader} - nodes_down_at(recording, fault.end_ns - 1)
     if not fault.row.cuts:
         voters.difference_update(fault.row.targets)
     votes = max((len(_reached_by(voter, voters, fault)) for voter in voters), default=0)
-    if votes >= info.takeover_quorum:
+    if votes >= needed:
         return ""
-    return f"A new leader needs {info.takeover_quorum} of {len(info.members)} votes, but could get only {votes}."
+    return f"A new leader needs {needed} of {len(members)} votes, but could get only {votes}."
 
 
 def _reached_by(node: str, nodes: Iterable[str], fault: FaultPeriod) -> set[str]:

@@ -22,6 +22,7 @@ from chaosctl.analysis.history.event_types.runner import Exited, FileDamaged, Pr
 from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import known_until_ns, leader_at, overlaps_of, polling_precision_ns, terms_of
+from chaosctl.analysis.history.member_changes import committed_changes, failed_changes
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.consistency import lost_writes
@@ -72,6 +73,7 @@ def facts_of(run: StoredRun) -> list[Fact]:
     facts = [
         *([Fact(0, "no fault starts in this run", is_detail=True)] if is_uneventful else []),
         *facts_about_nodes(recording),
+        *(Fact(change.time_ns, change.text) for change in failed_changes(recording)),
         *_overloads(recording),
         *facts_about_clients(recording),
         *_network_loss(run),
@@ -86,6 +88,11 @@ def facts_about_nodes(recording: Recording) -> Iterator[Fact]:
     yield from (Fact(event.time, describe_damage(event)) for event in events_of(recording, FileDamaged))
     yield from _exits(recording)
     yield from _leaders(recording)
+    for change in committed_changes(recording):
+        verb = "added" if change.command == "add" else "removed"
+        yield Fact(
+            change.time_ns, f"{change.node} is {verb}: the members are {', '.join(change.members)}", (change.node,)
+        )
     for each in milestones_of(recording):
         yield Fact(each.time_ns, each.text, each.nodes, is_detail=bool(each.name), event=each.name)
 

@@ -11,7 +11,7 @@ from msgspec.structs import asdict, replace
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
-from chaosctl.faults.node_faults import Disk
+from chaosctl.faults.node_faults import Disk, Operator
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
 from chaosctl.node.host import Settings
@@ -124,6 +124,8 @@ class PatternSubject(Subject):
         # Nor does any node exchange messages with an optional role that runs nowhere.
         absent_roles = tuple(role for name, role in self.pattern.roles.items() if name not in self.placement)
         left_out = client_types.union(vocabulary.message_types(absent_roles))
+        if not self.spares() and not any(isinstance(fault, Operator) for fault in self.experiment.faults):
+            left_out.update(self.pattern.operator_messages)
         return [name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in left_out]
 
     def steps(self) -> dict[str, list[str]]:
@@ -213,9 +215,13 @@ class PatternSubject(Subject):
         group_of = self.pattern.failover_group
         return tuple(group_of(self.placement)) if group_of else ()
 
+    def spares(self) -> tuple[str, ...]:
+        return tuple(self.experiment.system.options.get("spares", ())) if self.pattern.changes_members else ()
+
     def voters(self) -> tuple[str, ...]:
         role = self.pattern.quorum_role
-        return self.placement[role] if role else self.nodes
+        nodes = self.placement[role] if role else self.nodes
+        return tuple(node for node in nodes if node not in self.spares())
 
     def leader_events(self) -> tuple[str | None, str | None]:
         return self.pattern.leader_event, self.pattern.stepped_down_event
@@ -227,6 +233,7 @@ class PatternSubject(Subject):
             pattern=self._name,
             options=asdict(options),
             members=self.voters(),
+            changes_members=self.pattern.changes_members,
             price=dict(self.pattern.price),
             why_no_takeover=options.why_no_takeover(self.placement),
             lingers=options.minority_serving_s(),

@@ -158,6 +158,20 @@ class MembersChanged(RecordedEvent):
     """During joint consensus, it needs a majority of these too."""
 
 
+class MembersCommitted(RecordedEvent):
+    """The entry of the log with these members is committed. A later leader may report it again."""
+
+    index: int
+    members: list[str]
+
+
+class ChangeStalled(RecordedEvent):
+    """Why a leader has not finished adding or removing a node."""
+
+    subject: str
+    why: str
+
+
 # Elections.
 
 

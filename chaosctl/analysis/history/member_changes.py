@@ -1,0 +1,74 @@
+"""What became of an operator's commands to add and remove members, in a pattern that `changes_members`."""
+
+from typing import NamedTuple
+
+from chaosctl.analysis.history.event_types.consensus import ChangeStalled, MembersCommitted
+from chaosctl.analysis.history.event_types.runner import Exited
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.row import FaultRow
+from chaosctl.support.units import END_OF_TIME
+
+
+class CommittedChange(NamedTuple):
+    """A node was added or removed, which left these members."""
+
+    time_ns: int
+    node: str
+    members: list[str]
+
+    @property
+    def command(self) -> str:
+        return "add" if self.node in self.members else "remove"
+
+
+class FailedChange(NamedTuple):
+    """A command that no committed change has followed. `text` is a clause such as "n4 was not added: ..."."""
+
+    time_ns: int
+    text: str
+
+
+@cached_per_recording
+def committed_changes(recording: Recording) -> list[CommittedChange]:
+    """Return the changes in order, each at the time when a leader first knew that it is committed."""
+    changes: list[CommittedChange] = []
+    members, last_index = set(recording.info.members), 0
+    for event in events_of(recording, MembersCommitted) if recording.info.changes_members else ():
+        if event.index > last_index:
+            for node in sorted(members.symmetric_difference(event.members)):
+                changes.append(CommittedChange(event.time, node, event.members))
+            members, last_index = set(event.members), event.index
+    return changes
+
+
+def failed_changes(recording: Recording) -> list[FailedChange]:
+    """Return the commands that had no effect, each with the reason."""
+    commands = []
+    for row in recording.faults if recording.info.changes_members else ():
+        if row.phase == "applied" and isinstance(row.fault, Operator) and row.fault.command in ("add", "remove"):
+            commands.append((row, row.fault.command, row.fault.arguments["node"]))
+
+    last_commit_ns = {(change.command, change.node): change.time_ns for change in committed_changes(recording)}
+    failures = []
+    for row, command, node in commands:
+        if last_commit_ns.get((command, node), -1) >= row.time:
+            continue
+        later_ns = [other.time for other, _, subject in commands if subject == node and other.time > row.time]
+        why = _why_not_committed(recording, row, node, until_ns=min(later_ns, default=END_OF_TIME))
+        verb = "added" if command == "add" else "removed"
+        failures.append(FailedChange(row.time, f"{node} was not {verb}: {why}"))
+    return failures
+
+
+def _why_not_committed(recording: Recording, command: FaultRow, node: str, until_ns: int) -> str:
+    """Return the last reason that a leader gave, and whether the command was lost while it was being repeated."""
+    why = "no leader heard of it"
+    for stall in events_of(recording, ChangeStalled):
+        if stall.subject == node and command.time <= stall.time < until_ns:
+            why = stall.why
+    for crash in events_of(recording, Exited):
+        if crash.node in command.targets and command.time <= crash.time < until_ns:
+            return f"{why}, and then {crash.node} crashed, which had got the command"
+    return why
