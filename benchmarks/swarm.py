@@ -1,4 +1,4 @@
-"""How soon does `explore` find known slips of Raft and Viewstamped Replication?
+"""How soon does `explore` find known slips of Raft, Multi-Paxos and Viewstamped Replication?
 
 Each search has one worker, begins at seed 0, and has a file that names only the pattern and its slip. A failure counts
 only if the correct protocol does not fail under the same faults.
@@ -29,7 +29,12 @@ RAFT_SLIPS = (
     "term-in-memory",
     "truncates-in-memory",
 )
-SLIPS = {"longest-log": "viewstamped.py"} | dict.fromkeys(RAFT_SLIPS, "raft_slips.py")
+PAXOS_SLIPS = ("accept-keeps-promise", "ignores-ballots", "old-promises")
+SLIPS = {
+    "longest-log": "viewstamped.py",
+    **dict.fromkeys(RAFT_SLIPS, "raft_slips.py"),
+    **dict.fromkeys(PAXOS_SLIPS, "paxos_slips.py"),
+}
 BUDGET_S = {Size.TINY: 0, Size.NORMAL: 120, Size.LONG: 1200}
 
 
@@ -40,7 +45,7 @@ def measure(size: Size) -> Iterator[Row]:
         cpu_s, seeds, checks = _search(slip, budget_s)
         found += bool(checks)
         yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=f"{checks or 'not found'}, {seeds} seeds")
-    yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=7)
+    yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=10)
 
     leaders = messages = 0
     start_s = time.process_time()

@@ -42,7 +42,7 @@ SUMMARY = {
     "HTTP load, as a share of what k6 sends": ("http_load", "requests of 16 clients"),
     "Reported latency, minus that of k6": ("http_load", "median latency"),
     "Check a long history for linearizability": ("long_histories", "linearizable: register with unique values"),
-    "Known bugs of Raft and its kin that `explore` finds, of 10": ("swarm", "slips found"),
+    "Known bugs of Raft, Paxos and their kin that `explore` finds, of 13": ("swarm", "slips found"),
     "Takeover of the simulated Raft, beside that of real etcd": ("etcd", "the leader crashes: takeover"),
     "Until `play` shows a move": ("play", "Until the data shows a move"),
 }

@@ -3,9 +3,9 @@
 Each subject names the `Explorer` that makes its runs. That of patterns and nodes is here, and has three parts:
 
 1. A run without faults shows the messages and points at which a fault can be placed.
-2. Single faults at those sites give the simplest counterexamples (`schedules.py`). There may be thousands, so they get
-   at most half of the time.
-3. The seeds of a swarm get the rest, and at least half. They find bugs that need several faults (`swarm/`).
+2. Single faults at those sites give the simplest counterexamples (`schedules.py`).
+3. The seeds of a swarm find bugs that need several faults (`swarm/`). They take turns with the single faults, of which
+   there may be thousands.
 
 Only a simulation reaches the same sites again, so nodes on processes get only the last part. Thresholds on metrics are
 ignored, because their author chose them for the experiment's own faults.
@@ -68,7 +68,7 @@ Explorer = Callable[[Plan, ExploreOptions, Path, Display], Sweep]
 
 
 def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:
-    """Try single faults and then a swarm. Simulations that an earlier exploration has logged are not repeated."""
+    """Try single faults and a swarm. Simulations that an earlier exploration has logged are not repeated."""
     experiment = plan.experiment
     is_simulated = plan.subject.default_runtime == "simulation"
     if options.limit and not is_simulated:
@@ -86,26 +86,28 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
 
     runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
     with state.until_interrupted():
-        if is_simulated:
-            _try_single_faults(runner, options.limit or options.seeds, seconds and seconds / (2 if has_swarm else 1))
-        runner.run_seeds(seconds and max(seconds / 2, seconds - state.wall_s))
+        singles = _single_fault_jobs(runner, seconds) if is_simulated else []
+        if seconds:
+            seconds = max(seconds / 2, seconds - state.wall_s)
+        runner.run_seeds(seconds, singles[: options.limit or options.seeds])
     return state
 
 
-def _try_single_faults(runner: SweepRunner, limit: int | None, seconds: float | None) -> None:
+def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJob]:
+    """Make the run without faults, and return a job for each fault that can be placed in it."""
     state = runner.state
     without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
-    runner.run_schedules([without_faults], seconds)
+    runner.run_schedules([without_faults], seconds and seconds / 2)
     if not state.with_verdict("pass"):
         state.notes.append("Not tried: single faults, because they need a run without faults that has passed.")
-        return
+        return []
 
     plan = plan_of(without_faults)
     faults = sorted(single_faults(plan))
     random_stream(without_faults.seed, "explore").shuffle(faults)  # A search that stops early samples the whole run.
     faults = [fault for fault in faults if is_tolerated(fault, plan.subject)]
     state.single_fault_count = len(faults)
-    runner.run_schedules([replace(without_faults, schedule=(fault,)) for fault in faults[:limit]], seconds)
+    return [replace(without_faults, schedule=(fault,)) for fault in faults]
 
 
 def _with_nemeses(plan: Plan) -> Experiment:

@@ -13,7 +13,7 @@ nothing. A sweep tolerates a few of those, but never a suspected seed.
 
 import math
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -315,6 +315,10 @@ def sweep(
     return state
 
 
+TURN_S = 5.0
+"""For so long the workers get only single faults, and then only seeds."""
+
+
 class SweepRunner:
     """Gives jobs to the workers and adds their results to `state`. It takes from the log what has run before."""
 
@@ -331,14 +335,20 @@ class SweepRunner:
         state.offers = offers_of(state.experiment) if state.options.swarm else {}
         self._started = time.perf_counter()
 
-    def run_seeds(self, seconds: float | None) -> None:
+    def run_seeds(self, seconds: float | None, schedules: Sequence[SeedJob] = ()) -> None:
+        """Run the seeds of the sweep, in turns with the jobs that have a schedule."""
         options = self.state.options
         resumed = [result for result in self._logged if result.schedule is None and options.includes(result.seed)]
-        self._run(resumed, seed_jobs(self.state.experiment, options), seconds)
+        turn_s = TURN_S if seconds is None else min(TURN_S, seconds / 4)
+        jobs = _in_turns(turn_s, iter(schedules), seed_jobs(self.state.experiment, options))
+        self._run([*self._logged_results_of(schedules), *resumed], jobs, seconds)
 
     def run_schedules(self, jobs: Sequence[SeedJob], seconds: float | None) -> None:
+        self._run(self._logged_results_of(jobs), jobs, seconds)
+
+    def _logged_results_of(self, jobs: Sequence[SeedJob]) -> list[SeedResult]:
         schedules = {job.schedule for job in jobs}
-        self._run([result for result in self._logged if result.schedule in schedules], jobs, seconds)
+        return [result for result in self._logged if result.schedule in schedules]
 
     def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], seconds: float | None) -> None:
         state = self.state
@@ -386,6 +396,19 @@ def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
 def seed_jobs(experiment: Experiment, options: SweepOptions) -> Iterator[SeedJob]:
     experiment_toml, fixed_keys = dump(experiment), fixed_keys_of(experiment)
     return (SeedJob(experiment_toml, seed, options.swarm, fixed_keys) for seed in options.seeds())
+
+
+def _in_turns(turn_s: float, *sources: Iterator[SeedJob]) -> Iterator[SeedJob]:
+    """Yield the jobs of each source for `turn_s` in turn. Workers ask when they are free, so this shares their time."""
+    waiting = deque(sources)
+    while waiting:
+        source = waiting.popleft()
+        turn_end = time.perf_counter() + turn_s
+        for job in source:
+            yield job
+            if time.perf_counter() >= turn_end:
+                waiting.append(source)
+                break
 
 
 def _is_failure(result: SeedResult | JobFailure) -> bool:

@@ -303,7 +303,7 @@ class PointSearch:
         if hit := [point for point in points if point in tried]:
             crashes = self._hits.total()
             kinds = {
-                "power cuts": sum(count for aim, count in self._hits.items() if aim.is_power_cut),
+                "with a power cut": sum(count for aim, count in self._hits.items() if aim.is_power_cut),
                 "with the sole copy": sum(count for aim, count in self._hits.items() if aim.sole_copy),
             }
             of_which = ", ".join(f"{count} {kind}" for kind, count in kinds.items() if count)

@@ -199,8 +199,8 @@ RAFT_ELECTION = (
         edits=(
             Edit(
                 "Leadership.is_majority",
-                old=">= self.voter.quorum()",
-                new=">= self.voter.quorum() - 1",
+                old="return len(backers.intersection(self.voter.voters)) >= self.voter.quorum()",
+                new="return len(backers) >= self.voter.quorum() - 1",
             ),
         ),
         check="one-effective-leader",

@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import time
 from pathlib import Path
 
 import pytest
@@ -75,10 +74,11 @@ def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers)
 
 
 @pytest.mark.thorough
-def test_neither_part_starves_the_other_even_if_one_run_takes_all_the_time(workers, monkeypatch):
-    monkeypatch.setattr("chaosctl.search.explore.DEFAULT_TIME_S", 0.6)
-    workers.verdict_of = lambda _job: time.sleep(0.6) or "pass"
-    assert explore(UNDER_LOAD)["runs"] == {"no fault": 1, "a single fault": 1, "random faults": 1}
+def test_single_faults_and_seeds_take_turns(workers, monkeypatch):
+    monkeypatch.setattr("chaosctl.search.sweep.TURN_S", 0)
+    workers.verdict_of = lambda _job: "pass"
+    explore(f"{UNDER_LOAD} --seeds 3")
+    assert [job.swarm for job in workers.jobs[1:]] == [False, True] * 3
 
 
 @pytest.mark.thorough

@@ -195,3 +195,23 @@ def test_a_pass_says_that_no_snapshot_was_seen():
     exit_code, screen = chaosctl("explore", store_with(">= 50:", ">= 10**9:"))
     assert exit_code == 0
     assert "declare an action for that, or lower its threshold" in screen
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_the_default_plan_finds_a_clean_stop_that_forgets_data():
+    handler = "import signal; signal.signal(signal.SIGTERM, lambda *_: (values.clear(), take_snapshot(), os._exit(0)))"
+    exit_code, screen = chaosctl("run", store_with("host, port =", f"{handler}\nhost, port ="))
+    assert exit_code == 1
+    assert "Reads missed the first of them after stop-all" in screen
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_explore_crashes_a_program_while_it_stops():
+    steps = "os.unlink('snapshot'), take_snapshot(), os._exit(0)"
+    handler = f"import signal; signal.signal(signal.SIGTERM, lambda *_: ({steps}))"
+    exit_code, screen = chaosctl("explore", store_with("host, port =", f"{handler}\nhost, port ="))
+    assert exit_code == 1
+    assert "while it stops" in screen

@@ -149,7 +149,7 @@ def test_a_file_without_faults_gets_those_that_apply(top_level, kinds):
     experiment = load(service_file(top_level=top_level, duration=None), catalogue())
     # A crash is listed by what it does to the disk: "keep" or "lose-unsynced".
     assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
-    assert experiment.duration < 45
+    assert experiment.duration < 45 + len(experiment.system.node_names())  # Only the rolling restart grows.
     assert_survives_a_dump(experiment)
 
 

@@ -37,8 +37,8 @@ def test_a_failed_leader_must_get_a_successor(run, verdict):
 @pytest.mark.parametrize(
     ("later", "verdict"),
     [
-        (f"@6000 !n1 step_repeated fault=split; @7100 n1 {QUITS}; @7500 n2 {LEADS}", "pass"),
-        (f"@6000 !n1 step_repeated fault=split; @7100 n1 {QUITS}", "fail"),
+        (f"@6000 !n1 step_repeated faults=split+other; @7100 n1 {QUITS}; @7500 n2 {LEADS}", "pass"),
+        (f"@6000 !n1 step_repeated faults=split+other; @7100 n1 {QUITS}", "fail"),
         (f"@7100 n1 {QUITS}; @7500 n2 {LEADS}", "fail"),  # Another fault, which the user has asked for.
     ],
 )

@@ -67,13 +67,20 @@ ELECTIONS = {
     "a node that is never ready": (election(f"{KILLED}; !n2 killed; !n2 started", CRASH), "unknown"),
     "a busy machine": (election(f"{KILLED}; {BUSY}", CRASH), "unknown"),
     "faults that hit other links": (election(f"{KILLED}; !n2 past-network", CRASH), "unknown"),
-    "a step that was repeated": (election(f"{KILLED}; @9500 !n1 step_repeated fault=split", CRASH), "pass"),
+    "a step that was repeated": (election(f"{KILLED}; @9500 !n1 step_repeated faults=split+other", CRASH), "pass"),
     "a primary that others replace": (election(KILLED, CRASH, peers_elect=False), "pass"),
 }
 
 
 @pytest.mark.parametrize(("run", "verdict"), ELECTIONS.values(), ids=ELECTIONS)
 def test_only_a_healthy_majority_must_have_a_leader(run, verdict):
+    assert run.check("majority-goes-on").result == verdict
+
+
+@pytest.mark.parametrize(("events", "verdict"), [(KILLED, "fail"), (f"{KILLED}; @2000 n2 {LEADS}", "unknown")])
+def test_an_interrupt_prevents_a_pass_but_undoes_no_violation(events, verdict):
+    run = election(events, CRASH)
+    run.complete = False
     assert run.check("majority-goes-on").result == verdict
 
 

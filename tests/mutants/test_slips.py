@@ -1,0 +1,28 @@
+"""The swarm keeps its power to find known slips, and those that it misses can do harm."""
+
+import pytest
+
+from benchmarks.swarm import FOLDER, SLIPS
+from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.search.seed_job import SeedJob, run_seed
+
+MISSED = ("accept-keeps-promise", "stale-ack", "stale-reply")
+MAX_SEEDS = 200
+"""About a minute of CPU. benchmarks/README.md has the number that each slip needs."""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("slip", [*MISSED, "old-promises"])
+def test_a_schedule_by_hand_breaks_the_slip_and_not_the_protocol(simulate, slip):
+    text = dump(load_file(FOLDER / f"{slip}.toml", catalogue()))
+    assert simulate(text).violated & {"agreement", "leader-completeness"}
+    assert simulate(text, overrides=['system.broken=""']).verdict == "pass"
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("slip", [slip for slip in SLIPS if slip not in MISSED])
+def test_the_swarm_finds_the_slip_from_a_file_that_names_only_the_pattern(slip):
+    text = dump(load(f'system = {{ pattern = "{FOLDER / SLIPS[slip]}", broken = "{slip}" }}', catalogue()))
+    assert any(run_seed(SeedJob(text, seed, swarm=True)).violated for seed in range(MAX_SEEDS))
