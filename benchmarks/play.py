@@ -21,13 +21,13 @@ LENGTH_S = 20
 
 def measure(size: Size) -> Iterator[Row]:
     times_s = [1] if size is Size.TINY else [1, *range(4, LENGTH_S + 1, 2)]
-    with tempfile.TemporaryDirectory() as folder, chdir(folder), playing("raft") as player:
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), playing("raft", "--set", "workload.rate=10") as player:
         player.post("time", action="speed", value=1)
         delays_s = [_move_at(player, time_s) for time_s in times_s]
     shown_s, effect_s, verdict_s = map(max, zip(*delays_s, strict=True))
     note = f"the slowest of {len(times_s)} crashes and restarts in {times_s[-1]} simulated seconds"
     yield Row("Until the page names a move", shown_s * 1000, "ms", note=note)
-    first = "after 1 simulated second, which a player watches for 20 s"
+    first = "after 1 simulated second, where a game opens"
     yield Row("Until the data shows an early move", delays_s[0][1], "s", at_most=EFFECT_GOAL_S, note=first)
     yield Row("Until the data shows a move", effect_s, "s", at_most=EFFECT_GOAL_S, note=note)
     yield Row("Until the verdict after a move", verdict_s, "s", note=note)

@@ -14,7 +14,7 @@ _NAMES_BY_MODULE = {
     "api": ["ExperimentResult", "HistoryResult", "check", "explore", "run"],
     "support.errors": ["BadInput", "ChaosctlError"],
     "node.backoff": ["Backoff"],
-    "node.challenge": ["Challenge"],
+    "node.challenge": ["CardLine", "Challenge", "Remedy"],
     "node.event": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],
     "node.pattern": [

@@ -59,15 +59,15 @@ def main() -> None:
             while not page.texts("#alarm.is-raised"):
                 film(FRAME_MS / 1000)
             page.speed(0.01)
-            for node, amount in (("n2", 70), ("n5", 100)):
+            for node, amount in (("n2", 100), ("n5", 100)):
                 page.send("withdraw", node, amount)
-                while "ok" not in page.texts(f'[data-node="{node}"] .answer')[0]:
+                while f"{node}: withdraw {amount} → ok" not in page.texts("#told")[0]:
                     film(FRAME_MS / 1000)
                 keep(2 * PAUSE_MS)
             page.wait_for_text("#goal", "Challenge met")
             page.wait_for_text("#forecast", "FAIL")
-            keep(3 * PAUSE_MS)
-            page.cure('rule = "majority"')
+            keep(5 * PAUSE_MS)
+            page.cure("with the majority rule")
             keep(7 * PAUSE_MS)
 
     palette = frames[-2][0].quantize(COLOURS, Image.Quantize.FASTOCTREE)  # With one palette, only what moves is stored.

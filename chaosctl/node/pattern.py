@@ -10,14 +10,14 @@ A pattern may also have *broken variants*: roles with one deliberate bug each, w
 it may declare backends, which then store the data of a role.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Annotated, Any, ClassVar, Literal, NamedTuple, get_args
 
 import msgspec
 
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
@@ -225,8 +225,10 @@ class Pattern:
     game: tuple[str, ...] = ()
     """The settings of a game that names only the pattern, written as for `--set`. Few accounts or keys fit best."""
     challenge: Challenge | None = None
-    remedies: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Changes that may cure the harm of a game, by name: `{"a hot standby": ("system.options.standby=hot",)}`."""
+    client_card: Callable[[Played], Iterable[CardLine]] | None = None
+    """Says in a game how what the clients were told compares with the data."""
+    remedies: Mapping[str, Remedy] = field(default_factory=dict)
+    """Other designs for the same moves, by label: `{"with a hot standby": Remedy(["system.options.standby=hot"])}`."""
 
     # How it is tested.
 

@@ -38,8 +38,10 @@ class Table(Stored, frozen=True):
     """The newest `rows` under a prefix, each with the rest of its key. A locked row of the database is marked."""
 
     rows: int = 4
-    total: int | None = None
-    """What the rows of all nodes should add up to, such as the money of a bank. The page shows both sums."""
+    label: str = ""
+    """Stands before the key of each row, as in "key 0"."""
+    note: Callable[[Any], str] = lambda _row: ""
+    """Returns a detail that follows the row in small print."""
 
 
 class Log(Stored, frozen=True):
@@ -49,6 +51,10 @@ class Log(Stored, frozen=True):
     """Returns the term of an entry, which gives it its colour."""
     committed: Container[int] = ()
     """The indexes that this node knows to be committed."""
+    term_name: Callable[[Any], str] | None = None
+    """Returns what the protocol calls the term of an entry, if that is not "term 3"."""
+    first_index: int = 1
+    """That of the first entry. The page counts from 1."""
 
 
 class Countdown(Shape, frozen=True):

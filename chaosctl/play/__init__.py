@@ -11,7 +11,7 @@ Each move changes an ordinary file, an ordinary run records rows, and the page s
     picture.py      what a run looks like at one time
     data.py         what each simulated node holds, as its pattern declares with `Role.variables`
     remedies.py     the same game with a change that may cure its harm
-    results.py      the verdict so far, the challenge, and the results without and with a remedy
+    results.py      the verdict so far, the clients' card, and the results without and with a remedy
     engine.py       what the two ways to run a game share
     simulated.py    simulates the file again after each move, which also gives rewind, undo and the verdict so far
     live.py         sends each move to a run on real processes, which is `driver.py` in a child process

@@ -3,7 +3,7 @@
 "use strict";
 
 const HIGHLIGHT_S = 1.5; // Of the player's time, so a change stays marked while time stands still.
-const LOG_COLUMNS = 8;
+const LOG_COLUMNS = 4;
 
 let lastSeen = new Map(), lastSeenNs = 0;
 
@@ -28,13 +28,23 @@ function drawItems(list, items) {
   for (const { name, cells, count } of items) {
     const line = add(list, "div", { class: "item" });
     add(line, "span", {}, name);
-    if (count > cells.length) add(line, "small", {}, `${count - cells.length} more`);
-    if (!cells.length) add(line, "small", {}, "none");
-    for (const { key, text, classes, is_locked } of cells) {
-      const cell = add(line, "span", { class: classes });
-      if (key) add(cell, "small", {}, text ? `${key}:` : key);
-      add(cell, "span", {}, is_locked ? `${text} locked` : text);
+    const values = add(line, "div");
+    if (!cells.length) add(values, "small", {}, "none");
+    for (const { key, text, classes, is_locked, note } of cells) {
+      const cell = add(values, "span", { class: classes });
+      if (key) add(cell, "small", {}, text ? `${key}: ` : key);
+      add(cell, "span", {}, is_locked ? `${text}, locked` : text);
+      if (note) add(cell, "small", {}, ` (${note})`);
     }
+    if (count > cells.length) add(values, "small", {}, `and ${count - cells.length} older`);
+  }
+}
+
+function drawClientCard(list) {
+  const [answers, lines] = frame.card;
+  if (!answers.length) add(list, "p", { class: "answer" }, "Nobody has asked yet.");
+  for (const [kind, part] of [["answer", answers], ["finding", lines]]) {
+    for (const [text, isHarm] of part) add(list, "p", { class: isHarm ? `${kind} is-harm` : kind, title: text }, text);
   }
 }
 
@@ -61,9 +71,8 @@ function drawLog(parent, name, logs) {
   const first = Math.max(cells.length ? Math.min(...cells.map((cell) => cell.key)) : 1, ...cells.map((cell) => cell.key - LOG_COLUMNS + 1));
   const indexes = Array.from({ length: LOG_COLUMNS }, (_, column) => first + column);
   const key = add(add(parent, "h2", {}, name), "small");
-  for (const term of [...new Set(cells.filter((cell) => cell.key >= first).map((cell) => cell.term ?? 0))].sort((a, b) => a - b)) {
-    if (term) add(key, "span", { class: `colour-${term % COLOURS}` }, `■ term ${term} `);
-  }
+  const termNames = new Map(cells.filter((cell) => cell.key >= first && cell.term).map((cell) => [cell.term, cell.note]));
+  for (const [term, termName] of termNames) add(key, "span", { class: `colour-${term % COLOURS}` }, `■ ${termName} `);
   if (cells.some((cell) => cell.is_committed)) add(key, "span", {}, " filled: committed");
   const table = add(parent, "table"), head = add(table, "tr");
   for (const index of ["", ...indexes, ""]) add(head, "th", {}, index);
@@ -79,21 +88,15 @@ function drawLog(parent, name, logs) {
   }
 }
 
-function drawTotal(parent, name, tables) {
-  const sum = tables.reduce((total, [, item]) => total + item.total[0], 0), due = tables[0][1].total[1];
-  const line = add(parent, "p", { class: sum === due ? "" : "differs" }, `Sum of all ${name}: `);
-  add(line, "b", {}, sum);
-  add(line, "span", {}, sum === due ? ", as at the start" : `, ${sum < due ? "less" : "more"} than the ${due} of the start`);
-}
-
 function drawData() {
   markCells();
-  picture.nodes.forEach(({ items, timeouts }, number) => {
+  redraw("told", frame.card, drawClientCard);
+  picture.nodes.forEach(({ name, items, timeouts }) => {
+    const number = setup.nodes.indexOf(name);
     const beside = items.filter((item) => item.shape !== "log");
     redraw(`data-${number}`, beside, (list) => drawItems(list, beside));
     redraw(`timeouts-${number}`, [timeouts, timeouts.length && frame.now_ns], (list) => drawTimeouts(list, timeouts));
   });
-  const logs = itemsByName((item) => item.shape === "log"), totals = itemsByName((item) => item.total);
+  const logs = itemsByName((item) => item.shape === "log");
   redraw("logs", logs, (parent) => logs.forEach((log) => drawLog(parent, ...log)));
-  redraw("totals", totals, (parent) => totals.forEach((total) => drawTotal(parent, ...total)));
 }

@@ -13,6 +13,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
+from chaosctl.node.challenge import TablesByName
 from chaosctl.node.database import EmbeddedDatabase, PreparedTransaction, rows_of
 from chaosctl.node.node import Node
 from chaosctl.node.shapes import Countdown, Log, Stored, Table
@@ -41,6 +42,8 @@ class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
     is_committed: bool = False
     term: int = 0
     is_locked: bool = False
+    note: str = ""
+    """A detail of a row, or the name of an entry's term."""
 
 
 class Item(msgspec.Struct, frozen=True):
@@ -50,8 +53,8 @@ class Item(msgspec.Struct, frozen=True):
     shape: Literal["value", "table", "log"]
     cells: list[Cell]
     count: int = 0
-    total: tuple[int, int] | None = None
-    """The sum of its rows, and what the sums of all nodes should add up to."""
+    all_rows: dict[str, str] = {}
+    """The text of each row of a table, by its key."""
 
 
 class Timeout(NamedTuple):
@@ -87,10 +90,6 @@ class Holdings:
         self.is_watching = True
         for observer in self._observers.values():
             observer.look()
-
-    def look_once(self) -> None:
-        self.begin()
-        self.is_watching = False
 
     def at(self, time_ns: int) -> dict[str, Holding]:
         return {
@@ -198,37 +197,70 @@ def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:
     name = printable(name, MAX_CHARS)
     if not isinstance(value, dict):
         return Item(name, "value", [Cell("", _text(value, max_chars))])
-    cells = [Cell(printable(str(key), MAX_CHARS), _text(row)) for key, row in list(value.items())[-MAX_ROWS:]]
-    return Item(name, "table", cells, len(value))
+    return _table_item(name, [Cell(printable(str(key), MAX_CHARS), _text(row)) for key, row in value.items()], MAX_ROWS)
+
+
+def tables_in(holdings: Mapping[str, Holding]) -> TablesByName:
+    tables: dict[str, dict[str, dict[str, str]]] = {}
+    for node, holding in holdings.items():
+        for item in holding.items:
+            tables.setdefault(item.name, {})[node] = item.all_rows
+    return tables
+
+
+def _table_item(name: str, cells: list[Cell], row_count: int) -> Item:
+    return Item(name, "table", cells[-row_count:], len(cells), {str(cell.key): cell.text for cell in cells})
+
+
+class _StoredRow(NamedTuple):
+    """A key of a shape, without the prefix, and its encoded value."""
+
+    key: str
+    data: bytes
+    is_unsynced: bool
+    is_locked: bool
 
 
 def _stored_item(
     name: str, shape: Stored, memory: Mapping[str, bytes], disk: Mapping[str, bytes], locked: set[str]
 ) -> Item:
-    decode, prefix = value_decoder(shape.kind), shape.key
-    keys = [key for key in memory if key == prefix or (prefix.endswith("/") and key.startswith(prefix))]
-    unsynced = {key for key in keys if disk.get(key) != memory[key]}
-
+    is_prefix = shape.key.endswith("/")
+    rows = []
+    for key, data in memory.items():
+        if key == shape.key or (is_prefix and key.startswith(shape.key)):
+            rows.append(_StoredRow(key.removeprefix(shape.key), data, disk.get(key) != data, key in locked))
     if isinstance(shape, Log):
-        indexes = sorted((int(key.removeprefix(prefix)), key) for key in keys)
-        entries = [(index, key, decode(memory[key])) for index, key in indexes[-MAX_LOG_ENTRIES:]]
-        cells = [
-            Cell(index, _text(shape.text(entry)), key in unsynced, index in shape.committed, shape.term(entry))
-            for index, key, entry in entries
-        ]
-        return Item(name, "log", cells, len(keys))
+        return Item(name, "log", list(_log_cells(shape, rows)), len(rows))
     if isinstance(shape, Table):
-        rows = [(key, shown) for key in keys if (shown := shape.text(decode(memory[key]))) is not None]
-        total = None if shape.total is None else (sum(decode(memory[key]) for key in keys), shape.total)
-        cells = [
-            Cell(printable(key.removeprefix(prefix), MAX_CHARS), _text(shown), key in unsynced, is_locked=key in locked)
-            for key, shown in rows[-min(shape.rows, MAX_ROWS) :]
-        ]
-        return Item(name, "table", cells, len(rows), total)
+        return _table_item(name, list(_table_cells(shape, rows)), min(shape.rows, MAX_ROWS))
 
-    values = [decode(memory[key]) for key in keys]
-    shown = shape.text(values) if prefix.endswith("/") else shape.text(values[0]) if values else None
-    return Item(name, "value", [] if shown is None else [Cell("", _text(shown), bool(unsynced))])
+    values = [value_decoder(shape.kind)(row.data) for row in rows]
+    shown = None
+    if is_prefix:
+        shown = shape.text(values)
+    elif values:
+        shown = shape.text(values[0])
+    if shown is None:
+        return Item(name, "value", [])
+    return Item(name, "value", [Cell("", _text(shown), any(row.is_unsynced for row in rows))])
+
+
+def _log_cells(log: Log, rows: list[_StoredRow]) -> Iterator[Cell]:
+    for row in sorted(rows, key=lambda row: int(row.key))[-MAX_LOG_ENTRIES:]:
+        index, entry = int(row.key), value_decoder(log.kind)(row.data)
+        term = log.term(entry)
+        term_name = log.term_name(entry) if log.term_name else f"term {term}"
+        place = index - log.first_index + 1
+        yield Cell(place, _text(log.text(entry)), row.is_unsynced, index in log.committed, term, note=_text(term_name))
+
+
+def _table_cells(table: Table, rows: list[_StoredRow]) -> Iterator[Cell]:
+    for row in rows:
+        value = value_decoder(table.kind)(row.data)
+        shown = table.text(value)
+        if shown is not None:
+            key = _text(f"{table.label} {row.key}".strip())
+            yield Cell(key, _text(shown), row.is_unsynced, is_locked=row.is_locked, note=_text(table.note(value)))
 
 
 def _locked_on(disk: Mapping[str, bytes]) -> set[str]:
@@ -252,5 +284,7 @@ def _text(value: object, max_chars: int = MAX_CHARS) -> str:
     """Return a value in few characters. Of a long list, that is its end."""
     if isinstance(value, list | tuple | set | frozenset):
         texts = [_text(each) for each in list(value)[-MAX_ROWS:]]
-        return printable(" ".join(["…"] * (len(value) > MAX_ROWS) + texts) or "none", max_chars)
+        if len(value) > MAX_ROWS:
+            texts.insert(0, "…")
+        return printable(", ".join(texts) or "none", max_chars)
     return printable(str(value), max_chars)

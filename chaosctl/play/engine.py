@@ -2,13 +2,16 @@
 
 import time
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.history.files.recorder import Rows
+from chaosctl.analysis.history.recording import RunInfo
+from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import Holding
 from chaosctl.play.game import Command, Game, Refused
+from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S
 
 MAX_STARTUP_NS = 3 * NS_PER_S
@@ -18,10 +21,11 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 class Control(msgspec.Struct, forbid_unknown_fields=True):
     """A wish of the player that is no move. `value` is the speed, or the run time to go back to, in seconds.
 
-    "stop" goes back and pauses. "cure" tries the remedy `name`, or without one closes the comparison.
+    "stop" goes back and pauses. "cure" shows the moves with the remedy `name`, or without a name as they were played.
+    In such a comparison, "stop" may also go forward, and "close" returns to the game.
     """
 
-    action: Literal["pause", "step", "speed", "rewind", "stop", "undo", "reset", "load-on", "cure"]
+    action: Literal["pause", "step", "speed", "rewind", "stop", "undo", "reset", "load-on", "cure", "close"]
     value: float = 0.0
     name: str = ""
 
@@ -34,10 +38,9 @@ class Forecast(msgspec.Struct):
     """When its faults heal. That is later if the last one has only just started."""
     verdict: str
     why: str
-    metrics: str
-    """What even a pass has cost, such as "availability 40 %"."""
-    has_harm: bool = False
-    """Whether it is no pass, or a client was not served."""
+    downtime: str
+    final_tables: TablesByName
+    """See `Played`."""
 
 
 class Comparison(msgspec.Struct):
@@ -47,8 +50,23 @@ class Comparison(msgspec.Struct):
     rows: list[tuple[str, str, str]]
     note: str
     """How the remedy is written in a file."""
-    warning: str = ""
-    """What makes the two results hard to compare."""
+    start_ns: int
+    end_ns: int
+    """Between these times, the player can watch either side."""
+    left_at_ns: int
+    """The time at which the game goes on afterwards."""
+    shows_remedy: bool = True
+
+
+class View(NamedTuple):
+    """The run that the page shows: the game, or one side of a comparison."""
+
+    plan: Plan
+    info: RunInfo
+    rows: Rows
+    holdings: dict[str, Holding]
+    """What each node holds now, if chaosctl can look into the nodes."""
+    forecast: Forecast | None
 
 
 class Engine:
@@ -67,8 +85,8 @@ class Engine:
         self.is_paused = False
         self.forecast: Forecast | None = None
         self.comparison: Comparison | None = None
-        self.met_ns: int | None = None
-        """When the challenge of the pattern was seen to be met."""
+        self.remedies: list[str] = []
+        """The labels of those that can meet the moves so far."""
         self.is_over = False
         self.watched_s = time.monotonic()
         """When the page last asked for a picture."""
@@ -88,9 +106,8 @@ class Engine:
         """The speed at which time passes now."""
         return self.speed
 
-    def holdings(self) -> dict[str, Holding]:
-        """Return what each node holds now, if chaosctl can look into the nodes."""
-        return {}
+    def view(self) -> View:
+        return View(self.game.plan, self.game.info, self.rows, {}, self.forecast)
 
     def play(self) -> None:
         """Produce rows until the game `is_over`. Raises ChaosctlError if the system cannot run."""

@@ -174,12 +174,8 @@ class Game:
         self.is_simulated = not (on_processes or subject.why_not_simulated(source))
         is_built_in = bool(library.built_in_name(source))
         names_pattern = is_user_file(experiment) or (is_built_in and experiment in PATTERNS)
-        settings = subject.pattern.game if subject.pattern and names_pattern else ()
-        if settings:
-            start = {"system": {"pattern": original.system.subject}, "seed": 1}
-            # On processes the player cannot be the client, so the load must be on.
-            apply_overrides(start, [each for each in settings if self.is_simulated or each != "workload.rate=0"])
-            text = dump_tables(start)
+        if names_pattern and subject.pattern and subject.pattern.game:
+            text = self._text_of_pattern(original.system.subject, subject.pattern.game)
             original = load(text, catalogue(), file=str(source), overrides=overrides)
         first_plan = plan_of(original, source, seed=None, simulate=self.is_simulated)
 
@@ -192,10 +188,8 @@ class Game:
             )
         self.file = next(file for file in self._file_names() if not file.exists())
         tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
-        if is_built_in:  # They show its lesson, whereas those of a user say what the system must achieve.
-            tables.get("expect", {}).pop("thresholds", None)
-            for options in (tables.get(table, {}).get("options", {}) for table in ("system", "workload")):
-                options |= {key: min(most, options[key]) for key, most in FEW.items() if key in options}
+        if is_built_in:
+            _fit_to_page(tables)
         self.data = self._without_plan(tables, overrides, first_plan)
         """The tables of the file that do not depend on the moves."""
 
@@ -204,7 +198,7 @@ class Game:
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
             self.data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
         self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
-        self.steps = {f"{kind} {name}": {kind: name} for kind, name in self._steps()}
+        self.steps = self._steps()
         """The `when` of each step for which a crash can wait, by its label on the page."""
         self.commands = dict(self._commands())
         """Each command of an operator by its label, with its keys for `[[faults]]` and the nodes that know it."""
@@ -246,76 +240,85 @@ class Game:
 
         if command.action in ("send", "load-off", "drop", "drop-next") and not self.is_simulated:
             raise Refused("Only a simulation has this move.")
-        time_ns = (now_ns // NS_PER_MS + 1) * NS_PER_MS
-        active, armed = self.faults_at(now_ns, rows.faults)
         nodes = [node for node in self.info.nodes if node in command.nodes]
-        start, ends, script = None, [], None
-        if command.action in ("restart", "heal", "end"):
-            ends = _to_end(command, active, armed)
-        elif command.action in ("send", "load-off"):
-            script = self._to_script(command, nodes, earlier, time_ns, rows)
-        else:
-            if command.action == "drop":
-                start = _drop(command.value, now_ns, rows.messages)
-            elif command.action == "drop-next":
-                start = self._drop_next(command.name, nodes)
-            elif command.action == "operate":
-                start = self._operate(command.name, nodes, active)
-            else:
-                start = self._to_start(command, nodes, active, armed)
-            taken = {move.start.name for move in earlier if move.start}
-            names = (start.name if number == 1 else f"{start.name}-{number}" for number in count(1))
-            start = start._replace(name=next(name for name in names if name not in taken))
-        if command.action == "crash":  # Otherwise the node would be paused again after its restart.
-            ends = [fault for fault in active if fault.state == "paused" and fault.nodes <= set(nodes)]
-
-        move = Move(time_ns, start, tuple(fault.name for fault in ends), script)
+        move = self._move_for(msgspec.structs.replace(command, nodes=nodes), earlier, now_ns, rows)
+        faults = [move.start.table] if move.start else []
+        script = list(move.script) if move.script else None
         try:
-            self.plan_until(
-                time_ns + NS_PER_S, Tables([start.table] if start else [], list(script) if script else None)
-            )
+            self.plan_until(move.time_ns + NS_PER_S, Tables(faults, script))
         except BadInput as error:
             raise Refused(first_error(error)) from error
         self.moves = [*earlier, move]
         return move
 
+    def _move_for(self, command: Command, earlier: list[Move], now_ns: int, rows: Rows) -> Move:
+        time_ns = (now_ns // NS_PER_MS + 1) * NS_PER_MS
+        active, armed = self.faults_at(now_ns, rows.faults)
+        match command.action:
+            case "restart" | "heal" | "end":
+                return Move(time_ns, None, ends=tuple(fault.name for fault in _to_end(command, active, armed)))
+            case "load-off":
+                if not self.has_load(earlier):
+                    raise Refused("The load is off already.")
+                return Move(time_ns, None, script=self._load_as_script(earlier, time_ns, rows))
+            case "send":
+                step = self._operation_step(command, time_ns)
+                return Move(time_ns, None, script=(*self._load_as_script(earlier, time_ns, rows), step))
+            case "drop":
+                fault = _drop(command.value, now_ns, rows.messages)
+            case "drop-next":
+                fault = self._drop_next(command.name, command.nodes)
+            case "operate":
+                fault = self._operate(command.name, command.nodes, active)
+            case _:
+                fault = self._to_start(command, command.nodes, active, armed)
+
+        pauses = []
+        if command.action == "crash":  # Otherwise the node would be paused again after its restart.
+            pauses = [each.name for each in active if each.state == "paused" and each.nodes <= fault.nodes]
+        return Move(time_ns, fault._replace(name=_unused_name(fault.name, earlier)), ends=tuple(pauses))
+
     def faults_at(self, time_ns: int, rows: Sequence[FaultRow]) -> tuple[list[Fault], list[Fault]]:
         """Return the faults that are active at a time, and those that are armed and still wait for their step."""
         moves = [move for move in self.moves if move.time_ns <= time_ns]
-        ended = {name for move in moves for name in move.ends}
-        faults = [move.start for move in moves if move.start and move.start.name not in ended]
-        started = times_of("applied", rows, time_ns)
-        armed = [fault for fault in faults if fault.is_armed and fault.name not in started]
-        return [fault for fault in faults if fault not in armed and not fault.is_instant], armed
+        ended, started = _ends_ns(moves), times_of("applied", rows, time_ns)
+        active, armed = [], []
+        for move in moves:
+            fault = move.start
+            if fault is None or fault.name in ended:
+                continue
+            if fault.is_armed and fault.name not in started:
+                armed.append(fault)
+            elif not fault.is_instant:
+                active.append(fault)
+        return active, armed
 
-    def _to_script(
-        self, command: Command, nodes: list[str], earlier: list[Move], time_ns: int, rows: Rows
-    ) -> tuple[TomlTable, ...]:
-        """Return the operation to send, after those of the load if that was on."""
-        steps = []
-        if self.has_load(earlier):
-            recording = Recording(self.info, [row for row in rows.operations if row.time < time_ns])
-            so_far = script_of(self.plan, recording, time_ns / NS_PER_S)
-            steps = [_step(to_ns(step.at or 0), step.node, step.f, step.value) for step in so_far]
-        elif command.action == "load-off":
-            raise Refused("The load is off already.")
-        if command.action == "send":
-            examples = [each for each in self._examples if each.f == command.name]
-            if not examples:
-                raise Refused("First choose an operation.")
-            named = {each.node for each in examples if each.node}  # An audit goes to those that hold accounts.
-            serving = self.plan.subject.serving_nodes
-            takers = serving if named.issubset(serving) else sorted(named)
-            if len(nodes) > 1 or (not nodes and len(takers) > 1):
-                raise Refused("First choose the one node that gets the operation, with a click on it.")
-            if nodes and nodes[0] not in takers:
-                raise Refused(f"{nodes[0]} takes no {command.name}. Send it to {' or '.join(takers)}.")
-            try:
-                self.plan.workload.scripted(command.name, command.value)
-            except ValueError as error:
-                raise Refused(as_sentence(str(error))) from error
-            steps.append(_step(time_ns, (nodes or takers)[0], command.name, command.value))
-        return tuple(steps)
+    def _load_as_script(self, earlier: list[Move], time_ns: int, rows: Rows) -> tuple[TomlTable, ...]:
+        """Return the operations of the load until this time, if it is still on."""
+        if not self.has_load(earlier):
+            return ()
+        recording = Recording(self.info, [row for row in rows.operations if row.time < time_ns])
+        script = script_of(self.plan, recording, time_ns / NS_PER_S)
+        return tuple(_step(to_ns(step.at or 0), step.node, step.f, step.value) for step in script)
+
+    def _operation_step(self, command: Command, time_ns: int) -> TomlTable:
+        """Return the step of the script that sends an operation. Raises Refused."""
+        examples = [each for each in self._examples if each.f == command.name]
+        if not examples:
+            raise Refused("First choose an operation.")
+        named = {each.node for each in examples if each.node}  # An audit goes to those that hold accounts.
+        serving = self.plan.subject.serving_nodes
+        takers = serving if named.issubset(serving) else sorted(named)
+        node, *others = command.nodes or takers
+        if others:
+            raise Refused("First choose the one node that gets the operation, with a click on it.")
+        if node not in takers:
+            raise Refused(f"{node} takes no {command.name}. Send it to {' or '.join(takers)}.")
+        try:
+            self.plan.workload.scripted(command.name, command.value)
+        except ValueError as error:
+            raise Refused(as_sentence(str(error))) from error
+        return _step(time_ns, node, command.name, command.value)
 
     def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
         """Return a value for each operation, as a script writes it. A write gets one that no client has sent yet."""
@@ -324,7 +327,11 @@ class Game:
         def written(value: Any) -> str:
             return repr(value[-1:] if isinstance(value, list) else value)  # The player may choose another key.
 
-        sent = {written(row.value) for row in history if row.time <= now_ns and row.f not in workload.idempotent}
+        sent = set()
+        for row in history:
+            is_repeatable = row.f in workload.idempotent or isinstance(row.value, dict)  # Such as a transfer.
+            if row.time <= now_ns and not is_repeatable:
+                sent.add(written(row.value))
         examples: dict[str, Any] = {}
         for example in sorted(self._examples, key=lambda each: written(each.value) in sent):
             examples.setdefault(example.f, workload.script_value(example.f, example.value))
@@ -408,14 +415,13 @@ class Game:
             raise Refused("No other node is left. Choose only the nodes of one side.")
         return Fault(name, words, table, cuts=frozenset(map(frozenset, pairs)))
 
-    def _steps(self) -> Iterator[tuple[str, str]]:
-        """Yield the kind and the name of each step, with the key messages of the pattern first."""
+    def _steps(self) -> dict[str, dict[str, str]]:
+        """Return the `when` of each step, with the key messages of the pattern first."""
         info = self.info
         messages = [name for name in self.plan.subject.message_types() if name not in info.periodic_messages]
-        for name in sorted(messages, key=[*info.key_messages, *messages].index):
-            yield "message", name
-        for name in info.key_events:
-            yield "event", name
+        messages.sort(key=[*info.key_messages, *messages].index)
+        steps = {f"message {name}": {"message": name} for name in messages}
+        return steps | {f"event {name}": {"event": name} for name in info.key_events}
 
     def _commands(self) -> Iterator[tuple[str, tuple[TomlTable, Sequence[str]]]]:
         """Yield the commands of a pattern with each choice of their arguments, or the actions of a service."""
@@ -425,7 +431,8 @@ class Game:
                 yield from ((name, ({"command": name}, nodes)) for name in system.services[service].actions)
         for role_name, role in subject.pattern.roles.items() if subject.pattern else ():
             for name, choices in role.operator_commands.items():
-                for values in product(*choices.values()):
+                # An argument without choices is a node.
+                for values in product(*(each or subject.nodes for each in choices.values())):
                     arguments = {"arguments": dict(zip(choices, values, strict=True))} if values else {}
                     yield " ".join([name, *values]), ({"command": name, **arguments}, subject.placement[role_name])
 
@@ -442,10 +449,13 @@ class Game:
 
         A fault that has waited for its step in vain is left out, because it would make the verdict unknown.
         """
-        moves = [move for move in moves if until_ns is None or move.time_ns <= until_ns]
-        ends_ns = {name: move.time_ns for move in moves for name in move.ends}
-        tables = []
+        if until_ns is not None:
+            moves = [move for move in moves if move.time_ns <= until_ns]
+        ends_ns = _ends_ns(moves)
+        tables: list[TomlTable] = []
+        script: list[TomlTable] = []
         for move in moves:
+            script += move.script or ()
             if (fault := move.start) is None:
                 continue
             start_ns = move.time_ns
@@ -455,8 +465,10 @@ class Game:
                 if not start_ns:
                     continue
             table = {"name": fault.name, **fault.table, "at": fault.table.get("at") or time_text(move.time_ns)}
-            tables.append(table if end_ns is None else table | {"duration": time_text(end_ns - start_ns)})
-        return Tables(tables, None if self.has_load(moves) else [step for move in moves for step in move.script or ()])
+            if end_ns is not None:
+                table["duration"] = time_text(end_ns - start_ns)
+            tables.append(table)
+        return Tables(tables, None if self.has_load(moves) else script)
 
     def plan_until(self, end_ns: int, tables: Tables) -> Plan:
         """Return the plan of the file with this `duration` and these tables."""
@@ -485,18 +497,36 @@ class Game:
         data: dict[str, Any] = head | self.data | {"faults": tables.faults}
         if tables.script is not None:
             workload = {key: value for key, value in data.get("workload", {}).items() if key not in KEYS_OF_LOAD}
-            data["workload"] = workload | {"rate": 0} | ({"script": tables.script} if tables.script else {})
-        if thresholds := data.get("expect", {}).get("thresholds"):
-            try:
-                load(dump_tables(data), catalogue(), file=str(self.file))
-            except BadInput as error:  # The original file had no such error.
-                paths = [parse_path(each.path) or () for each in error.diagnostics]
-                idle = {path[2] for path in paths if path[:2] == ("expect", "thresholds") and path[2:]}
-                kept = [each for number, each in enumerate(thresholds) if number not in idle]
-                names = dict.fromkeys(each["metric"] for each in thresholds if each not in kept)
-                data["expect"] = data["expect"] | {"thresholds": kept}
-                data["description"] += f" The moves cannot measure a threshold on {', '.join(names)}." * bool(names)
+            data["workload"] = workload | {"rate": 0}
+        if tables.script:
+            data["workload"]["script"] = tables.script
+        if idle := self._idle_thresholds(data):
+            kept = [threshold for threshold in data["expect"]["thresholds"] if threshold not in idle]
+            names = dict.fromkeys(each if isinstance(each, str) else each["metric"] for each in idle)
+            data["expect"] = data["expect"] | {"thresholds": kept}
+            data["description"] += f" The moves cannot measure a threshold on {', '.join(names)}."
         return dump_tables(data)
+
+    def _idle_thresholds(self, data: dict[str, Any]) -> list[Any]:
+        """Return the thresholds that the loader refuses. It took them in the original file, so they lack a fault."""
+        idle = []
+        try:
+            if self.has_thresholds:
+                load(dump_tables(data), catalogue(), file=str(self.file))
+        except BadInput as error:
+            for diagnostic in error.diagnostics:
+                match parse_path(diagnostic.path):
+                    case ("expect", "thresholds", int() as number, *_):
+                        idle.append(data["expect"]["thresholds"][number])
+        return idle
+
+    def _text_of_pattern(self, pattern: str, settings: Sequence[str]) -> str:
+        """Return the file of a game that names only its pattern."""
+        if not self.is_simulated:  # The player cannot be the client, so the load must be on.
+            settings = [setting for setting in settings if setting != "workload.rate=0"]
+        tables = {"system": {"pattern": pattern}, "seed": 1}
+        apply_overrides(tables, settings)
+        return dump_tables(tables)
 
     def _load(self, text: str) -> Plan:
         return plan_of(load(text, catalogue(), file=str(self.file)), self.file, seed=None, simulate=self.is_simulated)
@@ -516,21 +546,37 @@ class Game:
         experiment = plan.experiment
         has_no_load = experiment.workload.peak_rate == 0 and not experiment.workload.script
         if not has_no_load and (self.is_simulated or not experiment.workload.rate):
-            data.setdefault("workload", {})["rate"] = RATE if experiment.is_timed else experiment.rate or RATE
+            workload = data.setdefault("workload", {})
+            workload["rate"] = RATE
+            if experiment.rate and not experiment.is_timed:
+                workload["rate"] = experiment.rate
         apply_overrides(data, masking.mask(list(overrides)))
         if taken := [key for key in KEYS_OF_MOVES if key in data]:
             raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the file that the game saves.")
         data["seed"] = plan.seed
-
         if self.is_simulated and not experiment.network.regions:
-            slower = data | {"network": {"latency": LATENCY} | data.get("network", {})}
-            if "cpu" not in data:  # A file with processors measures capacity, which depends on the disk.
-                slower["disk"] = {"sync": SYNC} | data.get("disk", {})
-            with progress.warnings_to(lambda _text: None):
-                info = self._load(dump_tables(slower | {"expect": {}})).describe_run(0, 0, is_simulated=True)
-            if not (info.short_timeouts or info.timeout_warning):  # Otherwise our choice would decide the verdict.
-                return slower
+            return self._with_slow_links(data)
         return data
+
+    def _with_slow_links(self, data: dict[str, Any]) -> TomlTable:
+        """Return the tables with a network and a disk that one can watch, unless that would decide the verdict."""
+        slower = data | {"network": {"latency": LATENCY} | data.get("network", {})}
+        if "cpu" not in data:  # A file with processors measures capacity, which depends on the disk.
+            slower["disk"] = {"sync": SYNC} | data.get("disk", {})
+        with progress.warnings_to(lambda _text: None):
+            info = self._load(dump_tables(slower | {"expect": {}})).describe_run(0, 0, is_simulated=True)
+        if info.short_timeouts or info.timeout_warning:
+            return data
+        return slower
+
+
+def _fit_to_page(tables: dict[str, Any]) -> None:
+    """Leave a built-in experiment little data, and no thresholds. Those show its lesson, and are nobody's demand."""
+    tables.get("expect", {}).pop("thresholds", None)
+    for name in ("system", "workload"):
+        options = tables.get(name, {}).get("options", {})
+        for key in FEW.keys() & options.keys():
+            options[key] = min(options[key], FEW[key])
 
 
 def _find(name: str) -> tuple[Path, str, str]:
@@ -541,6 +587,11 @@ def _find(name: str) -> tuple[Path, str, str]:
     file = library.find_experiment(name)
     built_in = library.built_in_name(file)
     return file, decode(read_experiment_file(file), str(file)), file.parent.name if built_in else file.stem
+
+
+def opening_ns(plan: Plan) -> int:
+    """Return the time at which a simulated game opens. Its cluster is ready by then, and so is that of a remedy."""
+    return NS_PER_S * plan.subject.timeouts.factor
 
 
 def options_of(plan: Plan) -> Options:
@@ -595,6 +646,23 @@ def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[F
     if not faults:
         raise Refused(why_none)
     return faults
+
+
+def _ends_ns(moves: list[Move]) -> dict[str, int]:
+    """Return when the player has ended each fault, by its name."""
+    ends_ns: dict[str, int] = {}
+    for move in moves:
+        ends_ns |= dict.fromkeys(move.ends, move.time_ns)
+    return ends_ns
+
+
+def _unused_name(stem: str, moves: list[Move]) -> str:
+    taken = {move.start.name for move in moves if move.start}
+    name, number = stem, 1
+    while name in taken:
+        number += 1
+        name = f"{stem}-{number}"
+    return name
 
 
 def _nodes_in(state: str, faults: list[Fault]) -> set[str]:

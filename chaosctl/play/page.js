@@ -5,17 +5,15 @@
 const POLL_MS = 70;
 const MIN_FLIGHT_MS = 150; // A faster message is drawn as if it took this long.
 const REWIND_S = 0.5;
-const LANE = { width: 440, left: 36, height: 19 };
-const STAGE = { width: 900, height: 450, card: 268, radius: 23 };
-
-// No colour is red, which would look like an error. The two counts share no factor, so 56 kinds of message all differ.
-const COLOURS = 7;
-const SIGNS = ["●", "■", "▲", "◆", "▼", "★", "✚", "◗"];
+const LANE = { width: 330, left: 36, height: 19 };
+const STAGE = { width: 1000, height: 560, card: 272, radius: 23, top: 185 }; // The clients' card is above `top`.
+const CLIENTS = { x: STAGE.width / 2, y: 130 };
+const COLOURS = 7; // Of terms. None is red, which means harm or an outage.
 
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
-const chosen = new Set(), places = new Map(), kinds = new Map(), drawn = new Map();
-let setup, frame, picture, frameAtMs = 0, shownNs = 0, typedKey = "";
+const chosen = new Set(), places = new Map(), drawn = new Map();
+let setup, frame, picture, frameAtMs = 0, shownNs = 0, typedKey = "", isMet = false;
 
 function add(parent, tag, attributes = {}, text = "") {
   const element = parent.appendChild(document.createElementNS(parent.namespaceURI, tag));
@@ -115,15 +113,16 @@ function listen() {
     $("value").dataset.name = ""; // Each write should have a new value.
     drawn.delete("value");
   };
+  $("moment").oninput = () => post("time", { action: "stop", value: Number($("moment").value) });
   $("load").onclick = () => (frame.has_load ? move("load-off") : post("time", { action: "load-on" }));
   $("ask").onclick = () => ([$("ask").hidden, $("hint").hidden] = [true, false]);
-  $("close-cure").onclick = () => post("time", { action: "cure" });
+  $("close-cure").onclick = () => post("time", { action: "close" });
   $("rewind").onclick = () => post("time", { action: "rewind", value: frame.now_ns / 1e9 - REWIND_S });
   $("speed").onchange = () => post("time", { action: "speed", value: Number($("speed").value) });
   $("finish").onclick = () => post("finish");
   // After a click, the space bar must stop time, and not repeat that move.
   onclick = (event) => {
-    if (event.detail) event.target.closest("button, .node")?.blur();
+    if (event.detail) event.target.closest("button, .node, [type=checkbox], [type=range]")?.blur();
     if (event.target.closest("button")) $("message").hidden = true;
   };
   for (const select of document.querySelectorAll("select")) select.addEventListener("change", () => select.blur());
@@ -133,7 +132,7 @@ function listen() {
     const node = event.key === "Enter" ? event.target.dataset.node : [...places.keys()][event.key - 1];
     const button = [...document.querySelectorAll("[data-key]")].find((each) => each.dataset.key === event.key);
     if (node) choose(node);
-    else if (button?.offsetParent) button.click();
+    else if (button && !button.closest("[hidden]")) button.click();
     else return;
     event.preventDefault();
   };
@@ -143,23 +142,22 @@ function listen() {
 
 // The nodes stand on two arcs, and each has its data beside it. The clients are at the top, between the arcs.
 function buildCluster() {
-  const count = picture.nodes.length, rows = Math.ceil(count / 2), middle = STAGE.width / 2;
-  const radius = Math.min(STAGE.radius, STAGE.height / rows / 2 - 6), height = Math.min(220, STAGE.height / rows);
-  $("cluster").classList.toggle("is-roomy", rows <= 2);
-  const client = add($("nodes"), "g", { class: "client", transform: `translate(${middle} 12)` });
-  add(client, "rect", { x: -32, y: -11, width: 64, height: 22, rx: 6 });
-  add(client, "text", { y: 5 }, "clients");
-  picture.nodes.forEach(({ name }, number) => {
+  const count = setup.nodes.length, rows = Math.ceil(count / 2), middle = STAGE.width / 2;
+  const height = Math.min(300, (STAGE.height - (rows <= 3 ? 80 : 0)) / rows), gap = (STAGE.height - STAGE.top) / Math.max(1.4, rows - 0.6);
+  const radius = Math.min(STAGE.radius, gap / 2 - 6);
+  $("cluster").classList.toggle("is-roomy", rows <= 3);
+  setup.nodes.forEach((name, number) => {
     const side = number < rows ? -1 : 1, size = side < 0 ? rows : count - rows;
-    const y = STAGE.height / 2 + ((number % rows) - (size - 1) / 2) * height;
-    const x = middle + side * (middle - STAGE.card - radius - 10) * Math.cos((2.3 * (y - STAGE.height / 2)) / STAGE.height);
+    const fromMiddle = (number % rows) - (size - 1) / 2; // In rows.
+    const cardY = STAGE.height - (rows * height) / 2 + fromMiddle * height, y = (STAGE.top + STAGE.height) / 2 + fromMiddle * gap;
+    const x = middle + side * (middle - STAGE.card - radius - 14) * Math.cos((2.3 * fromMiddle) / rows);
     const node = add($("nodes"), "g", { "data-node": name, role: "button", tabindex: 0 });
-    add(node, "line", { class: "tie", x1: x, y1: y, x2: middle + side * (middle - STAGE.card), y2: y });
+    add(node, "line", { class: "tie", x1: x, y1: y, x2: middle + side * (middle - STAGE.card), y2: cardY });
     add(node, "circle", { class: "ring", cx: x, cy: y, r: radius + 6 });
     add(node, "circle", { class: "body", cx: x, cy: y, r: radius });
     add(node, "text", { class: "name", x, y: y + 6 }, name);
     const left = side < 0 ? 0 : STAGE.width - STAGE.card;
-    const frameOfCard = add(node, "foreignObject", { x: left, y: y - height / 2, width: STAGE.card, height });
+    const frameOfCard = add(node, "foreignObject", { x: left, y: cardY - height / 2, width: STAGE.card, height });
     const card = add(frameOfCard.appendChild(document.createElement("div")), "div", { class: "card" });
     const head = add(card, "header");
     add(head, "b", {}, name);
@@ -167,7 +165,6 @@ function buildCluster() {
     add(head, "span", { class: "roles" });
     add(card, "div", { id: `data-${number}`, class: "items" });
     add(card, "div", { id: `timeouts-${number}`, class: "timeouts" });
-    add(card, "div", { class: "answer" });
     node.onclick = () => choose(name);
     for (const [other, place] of places) {
       const link = add($("links"), "g", { class: "link", "data-from": other, "data-to": name });
@@ -179,17 +176,18 @@ function buildCluster() {
 }
 
 function drawNodes() {
-  for (const { name, roles, status, is_leader, is_in_doubt, last_answer } of picture.nodes) {
+  const present = new Set(picture.nodes.map((node) => node.name)); // A remedy may need fewer nodes.
+  for (const [name, { node }] of places) node.toggleAttribute("hidden", !present.has(name));
+  for (const link of $("links").children) link.toggleAttribute("hidden", !(present.has(link.dataset.from) && present.has(link.dataset.to)));
+  for (const { name, roles, status, is_leader, doubt } of picture.nodes) {
     const { node } = places.get(name);
     const ofMoves = frame.faults.filter(([, , , nodes]) => nodes.includes(name)).map(([, , state]) => state);
-    const states = new Set([is_leader && "leader", is_in_doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
-    const words = [...states].map((state) => ({ "in-doubt": "in doubt", armed: "will crash" })[state] ?? state).join(", ");
+    const states = new Set([is_leader && "leader", doubt && "in-doubt", status !== "running" && status, ...ofMoves].filter(Boolean));
+    const words = [...states].map((state) => ({ "in-doubt": `in doubt for ${doubt}`, armed: "will crash" })[state] ?? state).join(", ");
     node.setAttribute("class", ["node", ...states].join(" "));
     node.setAttribute("aria-pressed", chosen.has(name));
     node.querySelector(".status").textContent = words;
     node.querySelector(".roles").textContent = roles.join(", ");
-    const answer = node.querySelector(".answer");
-    answer.title = answer.textContent = last_answer && `last answer: ${last_answer}`;
   }
   const cuts = new Set(picture.cuts.map(String));
   for (const link of $("links").children) link.classList.toggle("is-cut", cuts.has(`${link.dataset.from},${link.dataset.to}`));
@@ -203,32 +201,29 @@ function drawFlights() {
   shownNs = frame.now_ns + (isRunning ? Math.min(2 * POLL_MS, performance.now() - frameAtMs) * 1e6 * frame.pace : 0);
   const leastNs = frame.is_paused ? 0 : MIN_FLIGHT_MS * 1e6 * frame.pace;
   const flights = picture.flights
-    .map(([id, from, to, type, sentNs, arrivedNs, isPeriodic, content]) => {
+    .map(([id, from, to, type, sentNs, arrivedNs, isRoutine, content]) => {
       const lengthNs = Math.max(leastNs, arrivedNs === null ? 2e7 : arrivedNs - sentNs);
-      return { id, from, to, type, isPeriodic, content, arrivedNs, isLost: arrivedNs === null, share: (shownNs - sentNs) / lengthNs };
+      return { id, from, to, type, isRoutine, content, arrivedNs, isLost: arrivedNs === null, share: (shownNs - sentNs) / lengthNs };
     })
     .filter(({ share, isLost }) => share >= 0 && share < (isLost ? 0.5 : 1));
   redraw("flights", flights, (group) => {
     const labelled = new Set(); // One label is enough for a broadcast.
     for (const each of flights) {
-      const { from, to, type, isLost, isPeriodic, share } = each;
-      if (!kinds.has(type)) kinds.set(type, kinds.size);
-      const [start, end] = [from, to].map((name) => places.get(name) ?? { x: STAGE.width / 2, y: 12 });
+      const { from, to, type, isLost, isRoutine, share } = each;
+      const [start, end] = [from, to].map((name) => places.get(name) ?? CLIENTS);
       const dx = end.x - start.x, dy = end.y - start.y, length = Math.hypot(dx, dy), rim = (STAGE.radius + 8) / length;
       const way = rim + (1 - 2 * rim) * share, lane = 5 / length; // From rim to rim, and each direction on its own side.
       const transform = `translate(${start.x + dx * way - dy * lane} ${start.y + dy * way + dx * lane})`;
-      const classes = ["flight", `colour-${kinds.get(type) % COLOURS}`, isLost && "is-lost", isPeriodic && "is-periodic"];
+      const classes = ["flight", isLost && "is-lost", isRoutine && "is-routine"];
       const flight = add(group, "g", { transform, class: classes.filter(Boolean).join(" "), "data-type": type });
       add(flight, "circle", { r: 13 });
-      add(flight, "text", { class: "sign" }, SIGNS[kinds.get(type) % SIGNS.length]);
-      if (!labelled.has(type) && !isPeriodic) add(flight, "text", { class: "label", y: from < to ? -13 : 22 }, type);
-      labelled.add(type);
+      add(flight, "text", { class: "sign" }, "●");
+      if (!isRoutine && !labelled.has(type)) {
+        add(flight, "text", { class: "label", y: from && from < to ? -13 : 22 }, type.replaceAll("_", " ") + (isLost ? " (lost)" : ""));
+        labelled.add(type);
+      }
       flight.onpointerdown = () => showMessage(each); // It has moved on before a click would end.
     }
-  });
-  redraw("legend", kinds.size, (legend) => {
-    if (kinds.size) add(legend, "span", {}, "Messages (hollow if lost):");
-    for (const [type, kind] of kinds) add(legend, "span", { class: `colour-${kind % COLOURS}` }, `${SIGNS[kind % SIGNS.length]} ${type}`);
   });
 }
 
@@ -277,22 +272,49 @@ function hint() {
 
 function drawComparison(table) {
   if (!frame.comparison) return;
-  const { remedy, rows, note, warning } = frame.comparison;
-  for (const [label, ...results] of [["", "as played", `with ${remedy}`], ...rows]) {
-    const row = add(table, "tr", { class: label && results[0] !== results[1] ? "differs" : "" });
+  const { remedy, rows, note, start_ns, end_ns } = frame.comparison;
+  for (const [label, ...results] of [["", "as played", remedy], ...rows]) {
+    const row = add(table, "tr");
     add(row, "th", {}, label);
-    for (const result of results) add(row, label ? "td" : "th", { class: label === "verdict" ? result : "" }, result);
+    for (const result of results) add(row, label ? "td" : "th", {}, result);
   }
   $("cure-note").textContent = note;
-  $("cure-warning").textContent = warning;
+  Object.assign($("moment"), { min: start_ns / 1e9, max: end_ns / 1e9 });
+}
+
+// The switch between the game as it was played and the other designs. It appears when there is something to compare.
+function drawRemedies() {
+  const isWorthIt = frame.comparison || isMet || !setup.challenge || frame.forecast?.verdict === "fail" || $("all-moves").checked;
+  const names = isWorthIt && frame.remedies.length ? ["", ...frame.remedies] : [];
+  const shown = frame.comparison?.shows_remedy ? frame.comparison.remedy : "";
+  redraw("remedies", [names, shown], (line) => {
+    if (line.dataset.shown !== shown) lastSeen.clear(); // The data of another run has not "just changed".
+    line.dataset.shown = shown;
+    if (names.length) add(line, "small", {}, "Your moves");
+    for (const name of names) {
+      const button = add(line, "button", { "aria-current": name === shown }, name || "as played");
+      if (name !== shown) button.onclick = () => post("time", { action: "cure", name });
+    }
+  });
+  $("cure").hidden = $("replay").hidden = !frame.comparison;
+  $("moves").hidden = $("notice").hidden = Boolean(frame.comparison);
+  redraw("comparison", frame.comparison, drawComparison);
+  if (!$("moment").matches(":active")) $("moment").value = frame.now_ns / 1e9;
+}
+
+// Leaves only the moves that the challenge needs, until the player asks for all.
+function foldMoves() {
+  const needed = setup.challenge?.moves.length ? setup.challenge.moves : ["crash", "restart", "isolate", "heal", "send"];
+  for (const button of document.querySelectorAll("[data-move]")) button.classList.toggle("extra", !needed.includes(button.dataset.move));
+  for (const group of [$("operating"), $("arming")]) group.classList.toggle("extra", !group.querySelector("button:not(.extra)"));
+  $("client").classList.toggle("extra", !needed.includes("send"));
+  if (setup.challenge?.message) $("steps").value = `message ${setup.challenge.message}`;
 }
 
 function drawClient() {
   $("client").hidden = !Object.keys(frame.examples).length;
-  redraw("load", frame.has_load, (button) => {
-    button.textContent = frame.has_load ? "Load off" : "Load on";
-    button.title = frame.has_load ? "Stop the other clients, and be the only one" : "Replay your faults under a load, without your operations";
-  });
+  $("load").checked = frame.has_load;
+  $("availability").hidden = !frame.has_load;
   redraw("operations", Object.keys(frame.examples).sort(), (select) => {
     for (const name of Object.keys(frame.examples)) add(select, "option", { value: name }, name);
   });
@@ -302,10 +324,10 @@ function drawClient() {
 function drawForecast(line) {
   line.className = frame.forecast?.verdict ?? "";
   if (frame.forecast) {
-    const { end_ns, verdict, why, metrics } = frame.forecast;
-    add(line, "b", {}, `If you ${frame.faults.length ? "heal" : "finish"} at ${seconds(end_ns)}: ${verdict.toUpperCase()}. `);
+    const { verdict, why, downtime } = frame.forecast;
+    add(line, "b", {}, `If you ${frame.faults.length ? "heal and " : ""}finish: ${verdict.toUpperCase()}. `);
     add(line, "span", {}, why);
-    add(line, "small", {}, metrics);
+    if (frame.has_load) add(line, "span", {}, ` Downtime: ${downtime}.`);
   } else if (frame.has_moves && setup.speeds.length) {
     line.textContent = "Working out the verdict ...";
   } else {
@@ -335,14 +357,13 @@ function draw() {
   redraw("faults", frame.faults, (list) => {
     for (const [name, words] of frame.faults) add(list, "button", { title: "End this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
   });
-  $("summary").title = $("summary").textContent = [setup.summary, setup.system, frame.conditions].filter(Boolean).join(" · ");
-  $("challenge").classList.toggle("is-met", frame.is_met);
-  if (setup.challenge) $("goal").textContent = `${frame.is_met ? "✓ Challenge met" : "Challenge"}: ${setup.challenge[0]}`;
-  // The offer stays while the verdict is worked out again, because a button must not vanish under the pointer.
-  if (frame.forecast || !frame.has_moves) $("remedies").hidden = !(setup.remedies.length && (frame.is_met || frame.forecast?.has_harm));
-  $("cure").hidden = !frame.comparison;
-  $("past").hidden = Boolean(frame.comparison);
-  redraw("comparison", frame.comparison, drawComparison);
+  $("summary").title = $("summary").textContent = (frame.comparison?.shows_remedy ? [] : [setup.summary, setup.system, frame.conditions]).filter(Boolean).join(" · ");
+  if (frame.card && !frame.comparison?.shows_remedy) [, , isMet] = frame.card;
+  const isCure = Boolean(frame.comparison?.shows_remedy);
+  $("challenge").classList.toggle("is-met", isMet || isCure);
+  if (isCure) $("goal").textContent = `The same moves ${frame.comparison.remedy}`;
+  else if (setup.challenge) $("goal").textContent = `${isMet ? "✓ Challenge met" : "Challenge"}: ${setup.challenge.goal}`;
+  drawRemedies();
   drawClient();
   picture = frame.picture ?? picture;
   if (!picture) return;
@@ -352,7 +373,7 @@ function draw() {
   redraw("alarm", picture.alarm, (line) => (line.textContent = picture.alarm));
   $("alarm").classList.toggle("is-raised", Boolean(picture.alarm));
   drawData();
-  redraw("lanes", [frame.now_ns, picture.periods], drawLanes);
+  redraw("lanes", [frame.now_ns, picture.periods, picture.outcomes], drawLanes);
   redraw("timeline", picture.timeline, drawTimeline);
 }
 
@@ -361,8 +382,7 @@ async function main() {
   document.title = `${setup.name} - chaosctl play`;
   $("system").textContent = setup.name;
   $("challenge").hidden = !setup.challenge;
-  $("hint").textContent = setup.challenge?.[1];
-  for (const name of setup.remedies) add($("remedies"), "button", {}, name).onclick = () => post("time", { action: "cure", name });
+  $("hint").textContent = setup.challenge?.hint;
   $("operating").hidden = !setup.commands.length;
   for (const name of setup.commands) add($("commands"), "option", { value: name }, name);
   document.querySelector('[data-move="drop-next"]').hidden = !setup.speeds.length;
@@ -370,6 +390,7 @@ async function main() {
   for (const speed of setup.speeds) add($("speed"), "option", { value: speed }, speed < 1 ? `${1 / speed} times slower` : "real time");
   $("arming").hidden = !setup.steps.length;
   for (const step of setup.steps) add($("steps"), "option", { value: step }, step.replace(/^message /, ""));
+  foldMoves();
   listen();
   showNotice();
   drawFlights();

@@ -24,10 +24,11 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.faults.row import FaultRow
-from chaosctl.faults.wording import is_or_are, name_nodes
-from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.faults.wording import name_nodes
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
 from chaosctl.play.data import Holding, Item, Timeout, plain_item
+from chaosctl.play.game import opening_ns
 from chaosctl.reports.html.states import Cells, Change, transaction_of
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
@@ -66,10 +67,10 @@ class Node(msgspec.Struct):
     """Those that not all nodes have."""
     status: Literal["running", "paused", "down"]
     is_leader: bool
-    is_in_doubt: bool
+    doubt: str
+    """For how long it has been in doubt, if that is unusual."""
     items: list[Item]
     timeouts: list[Timeout]
-    last_answer: str
 
 
 class Flight(NamedTuple):
@@ -81,7 +82,7 @@ class Flight(NamedTuple):
     type: str
     sent_ns: int
     arrived_ns: int | None
-    is_periodic: bool
+    is_routine: bool
     content: str
 
 
@@ -115,10 +116,23 @@ class Picture(msgspec.Struct):
     alarm: str
 
 
+class _KeyStep(NamedTuple):
+    """What one node has done, or several at the same moment."""
+
+    time_ns: int
+    nodes: tuple[str, ...]
+    words: str
+
+    def as_fact(self) -> Fact:
+        who = f"each of {', '.join(self.nodes)}" if len(self.nodes) > 1 else self.nodes[0]
+        return Fact(self.time_ns, f"{who} {self.words}", self.nodes)
+
+
 class Painter:
     """Makes the pictures of one plan. It remembers the events so far, so that the next picture reads only new ones."""
 
     def __init__(self, plan: Plan, info: RunInfo) -> None:
+        self.plan = plan
         self._info = info
         self._workload = plan.workload
         self._factor = plan.subject.timeouts.factor
@@ -143,72 +157,67 @@ class Painter:
         A node without any data in its `holdings` shows what it has reported, as in the report's table of states.
         `sent_ns` has the times at which the player has sent operations.
         """
-        end = bisect_right(rows.events, now_ns, key=_time_of)
-        count = self._event_count  # After most moves, the new simulation has the same past.
-        has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
-        if not has_same_past or now_ns < self._now_ns:
-            self._start_over()
-        self._events = rows.events
-        for row in rows.events[self._event_count : end]:
-            if not rows.faults or row.time < rows.faults[0].time:
-                self._usual_events.add(row.event)
-            is_unusual = row.event not in self._usual_events
-            self._follow(row, is_followed=is_unusual or (bool(sent_ns) and row.time >= min(sent_ns)))
-        self._event_count = end
-
+        self._follow_events(rows, now_ns, min(sent_ns, default=None))
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
         since_ns = now_ns - span_ns
-        unseen_ns, self._now_ns = min(since_ns, self._now_ns), now_ns
-        operations = _between(rows.operations, unseen_ns - round(info.timeout * NS_PER_S), now_ns)
-        recording = Recording(info, operations, self._for_facts, _between(rows.faults, 0, now_ns))
+        operations = rows_between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
+        recording = Recording(info, operations, self._for_facts, rows_between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
-        current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
-        doubts_ns = self._doubts_ns(now_ns)
-        held = {node: (holdings or {}).get(node, Holding(0, [], [])) for node in info.nodes}
-        calls = [call for call in workload_calls(recording) if call.completed]
-        self._answers |= {call.node: call for call in sorted(calls, key=attrgetter("ended_ns"))}
 
-        down = nodes_down_at(recording, now_ns)
-        nodes = [
-            Node(
-                name=node,
-                roles=[role for role, hosts in info.placement.items() if node in hosts and len(hosts) < len(held)],
-                status="down" if node in down else "paused" if (node, "paused") in current else "running",
-                is_leader=(node, "leads") in current,
-                is_in_doubt=node in doubts_ns,
-                items=held[node].items or self._reported_items(node),
-                timeouts=held[node].timeouts,
-                last_answer=exchange_words(self._answers[node], self._workload) if node in self._answers else "",
-            )
-            for node in info.nodes
-        ]
-        facts = [*self._key_steps, *facts_about_nodes(recording)]
+        cuts: list[list[str]] = []
+        for fault in fault_periods(recording, now_ns + 1):
+            if fault.end_ns > now_ns:
+                cuts += fault.row.cuts
+
+        facts = [*map(_KeyStep.as_fact, self._key_steps), *facts_about_nodes(recording)]
         # The player's few operations cannot show an outage.
         facts += self._own_operations(rows, now_ns, sent_ns) if sent_ns else self._outages(rows, now_ns)
-        facts = sorted(facts, key=attrgetter("time_ns"))[-MAX_LINES:]
         return Picture(
-            nodes=nodes,
-            cuts=[
-                cut for each in fault_periods(recording, now_ns + 1) if each.end_ns > now_ns for cut in each.row.cuts
-            ],
-            flights=list(self._flights(rows.messages, now_ns))[:MAX_FLIGHTS],
+            nodes=list(self._nodes(recording, periods, holdings or {})),
+            cuts=cuts,
+            flights=list(self._flights(rows, now_ns))[:MAX_FLIGHTS],
             outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns > since_ns],
             periods=periods,
-            timeline=[(max(0, fact.time_ns), printable(fact.text), fact.kind) for fact in facts],
-            alarm=_alarm(recording, doubts_ns),
+            timeline=_folded_lines(facts)[-MAX_LINES:],
+            alarm=_rival_leaders(recording),
         )
+
+    def _nodes(self, recording: Recording, periods: list[Period], holdings: Mapping[str, Holding]) -> Iterator[Node]:
+        info, now_ns = self._info, self._now_ns
+        current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
+        doubts_ns = self._doubts_ns(now_ns)
+        down = nodes_down_at(recording, now_ns)
+        special_roles = [role for role, hosts in info.placement.items() if len(hosts) < len(info.nodes)]
+        for name in info.nodes:
+            holding = holdings.get(name, Holding(0, [], []))
+            node = Node(
+                name=name,
+                roles=[role for role in special_roles if name in info.placement[role]],
+                status="running",
+                is_leader=(name, "leads") in current,
+                doubt=span_text(doubts_ns[name] / NS_PER_S) if name in doubts_ns else "",
+                items=holding.items or self._reported_items(name),
+                timeouts=holding.timeouts,
+            )
+            if name in down:
+                node.status = "down"
+            elif (name, "paused") in current:
+                node.status = "paused"
+            yield node
 
     def _outages(self, rows: Rows, now_ns: int) -> list[Fact]:
         """Return the report's lines about outages. They need all operations, so they are renewed ever more rarely."""
         now_ns -= now_ns % (OUTAGES_INTERVAL_NS * (1 + now_ns // (100 * OUTAGES_INTERVAL_NS)))
         if now_ns != self._outages_ns:
             info = replace(self._info, load_end_ns=now_ns, end_ns=now_ns)
-            recording = Recording(info, _between(rows.operations, 0, now_ns), [], _between(rows.faults, 0, now_ns))
+            recording = Recording(
+                info, rows_between(rows.operations, 0, now_ns), [], rows_between(rows.faults, 0, now_ns)
+            )
             self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
         return self._outage_facts
 
     def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
-        operations = _between(rows.operations, min(sent_ns), now_ns)
+        operations = rows_between(rows.operations, min(sent_ns), now_ns)
         for call in calls_of(Recording(self._info, operations)):
             if call.invoked.time in sent_ns:
                 yield Fact(
@@ -219,14 +228,28 @@ class Painter:
 
     # Following the events.
 
+    def _follow_events(self, rows: Rows, now_ns: int, first_sent_ns: int | None) -> None:
+        count = self._event_count  # After most moves, the new simulation has the same past.
+        has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
+        if not has_same_past or now_ns < self._now_ns:
+            self._start_over()
+
+        end = bisect_right(rows.events, now_ns, key=_time_of)
+        for row in rows.events[self._event_count : end]:
+            if not rows.faults or row.time < rows.faults[0].time:
+                self._usual_events.add(row.event)
+            follows_operation = first_sent_ns is not None and row.time >= first_sent_ns
+            self._follow(row, is_followed=follows_operation or row.event not in self._usual_events)
+        self._events, self._event_count, self._now_ns = rows.events, end, now_ns
+
     def _start_over(self) -> None:
         self._event_count = self._now_ns = 0
         self._outages_ns = -1
         self._usual_events: set[str] = set()
         self._for_facts: list[EventRow] = []
-        self._key_steps: deque[Fact] = deque(maxlen=MAX_LINES)
+        self._key_steps: deque[_KeyStep] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []
-        self._answers: dict[str, Call] = {}  # By node. They outlast the span of a picture.
+        self._entry_terms: dict[tuple[str, str], object] = {}  # By node and index.
         self._cells: Cells = Cells(self._info)
         self._filled_columns: set[str] = set()
         self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)  # By node and transaction.
@@ -243,24 +266,32 @@ class Painter:
             if change.value and change.transaction:
                 self._shown_transaction[row.node] = change.transaction
 
+        if LOG_ENTRY in self._info.event_cells.get(row.event, {}).values():
+            self._follow_entry(row)
+
         work = work_id(self._info, row.fields)
         is_telling = row.event in self._info.key_events and not work  # The steps of each transaction are too many.
         if row.role == RUNNER or (row.event in self._of_facts and not work):
             self._for_facts.append(row)
         elif row.event in self._captions and (is_followed or is_telling):
-            self._add_key_step(row)
+            self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
         if work and self._shows_doubt:
             self._of_open_transactions.append(row)
 
-    def _add_key_step(self, row: EventRow) -> None:
-        words = words_for(row.event, row.fields, self._captions[row.event])
-        last = self._key_steps[-1] if self._key_steps else None
-        if last and last.text.endswith(words) and row.time - last.time_ns < SAME_MOMENT_NS * self._factor:
-            nodes = tuple(sorted({*last.nodes, row.node}))
-            if len(nodes) > 1:
-                self._key_steps[-1] = last._replace(nodes=nodes, text=f"each of {', '.join(nodes)} {words}")
-        else:
-            self._key_steps.append(Fact(row.time, f"{row.node} {words}", (row.node,)))
+    def _follow_entry(self, row: EventRow) -> None:
+        """Tell when a node's log gets an entry of another term at an index that it has had."""
+        index, term = str(row.fields.get("index")), row.fields.get("term")
+        old_term = self._entry_terms.get((row.node, index), term)
+        self._entry_terms[row.node, index] = term
+        if old_term != term:
+            self._add_key_step(row, f"overwrites its entry {index} of term {old_term} with that of term {term}")
+
+    def _add_key_step(self, row: EventRow, words: str) -> None:
+        for position, step in enumerate(self._key_steps):
+            if step.words == words and row.time - step.time_ns < SAME_MOMENT_NS * self._factor:
+                self._key_steps[position] = step._replace(nodes=tuple(sorted({*step.nodes, row.node})))
+                return
+        self._key_steps.append(_KeyStep(row.time, (row.node,), words))
 
     def _doubts_ns(self, now_ns: int) -> dict[str, int]:
         """Return the nodes that have been in doubt for unusually long, each with that time. Forget all other work."""
@@ -288,19 +319,51 @@ class Painter:
         columns = self._cells.columns_to_show(self._filled_columns)
         return [plain_item(column, cells[column]) for column in columns if cells.get(column)]
 
-    def _flights(self, messages: list[MessageRow], now_ns: int) -> Iterator[Flight]:
+    def _flights(self, rows: Rows, now_ns: int) -> Iterator[Flight]:
         """Yield the messages around this time, so that the page can move them until it gets the next picture."""
         reach_ns = MAX_FLIGHT_NS * self._factor
-        nearby = _between(messages, now_ns - reach_ns, now_ns + reach_ns)
+        idle_forms = self._idle_forms(rows)
+        nearby = rows_between(rows.messages, now_ns - reach_ns, now_ns + reach_ns)
         arrivals_ns = {row.id: row.time for row in nearby if row.status == "delivered"}
         sent = [row for row in nearby if row.status == "sent" and row.src != row.dest]
         for row in sorted(sent, key=lambda row: abs(row.time - now_ns)):
             source, dest = (name if name in self._info.nodes else "" for name in (row.src, row.dest))
             if source != dest and RUNNER not in (row.src, row.dest):
                 content = printable(bytes(row.body)[:MAX_CONTENT_BYTES].decode(errors="replace"), MAX_CONTENT_BYTES)
-                is_periodic = row.type in self._info.periodic_messages
+                is_routine = row.type in self._info.periodic_messages or _form_of(row) in idle_forms
                 arrived_ns = arrivals_ns.get(row.id)
-                yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_periodic, content)
+                yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_routine, content)
+
+    def _idle_forms(self, rows: Rows) -> set[bytes]:
+        """Return the forms of what nodes send before any client has come. Raft's heartbeat has no type of its own."""
+        end_ns = opening_ns(self.plan)
+        if rows_between(rows.operations, 0, end_ns):
+            return set()
+        return set(map(_form_of, rows_between(rows.messages, end_ns * 3 // 4, end_ns)))
+
+
+def _form_of(message: MessageRow) -> bytes:
+    """Return a message without its numbers."""
+    return message.type.encode() + bytes(message.body).translate(None, b"0123456789")
+
+
+def _folded_lines(facts: list[Fact]) -> list[tuple[int, str, str]]:
+    """Return the timeline. A step that is repeated has one line, unless a move or an answer lies between."""
+    groups: list[list[Fact]] = []
+    open_groups: dict[str, list[Fact]] = {}
+    for fact in sorted(facts, key=attrgetter("time_ns")):
+        if fact.kind != "event":
+            open_groups = {}
+        if fact.text not in open_groups:
+            open_groups[fact.text] = []
+            groups.append(open_groups[fact.text])
+        open_groups[fact.text].append(fact)
+
+    lines: list[tuple[int, str, str]] = []
+    for first, *repeats in groups:
+        text = f"{first.text} ({len(repeats) + 1} times)" if repeats else first.text
+        lines.append((max(0, first.time_ns), printable(text), first.kind))
+    return lines
 
 
 def typed_words(call: Call, workload: Workload) -> str:
@@ -312,11 +375,19 @@ def typed_words(call: Call, workload: Workload) -> str:
 
 
 def exchange_words(call: Call, workload: Workload) -> str:
-    """Return an operation that has ended, such as "read key 1 → ok: value 36"."""
-    return f"{typed_words(call, workload)} → {answer_words(call).removeprefix(f'{call.invoked.f}: ')}"
+    """Return an operation with its answer, such as "read key 1 → ok: value 36"."""
+    if call.completed is None:
+        answer = "no answer yet"
+    elif isinstance(call.result, dict) and call.invoked.f not in workload.idempotent:
+        answer = "ok"  # The other fields of a receipt are for the checks.
+    elif call.outcome == "ok":
+        answer = answer_words(call)
+    else:
+        answer = printable(call.error.replace("-", " ") or "no answer")
+    return f"{typed_words(call, workload)} → {answer}"
 
 
-def _between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
+def rows_between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
     return list(rows[bisect_left(rows, start_ns, key=_time_of) : bisect_right(rows, end_ns, key=_time_of)])
 
 
@@ -344,13 +415,10 @@ def _outcomes(recording: Recording) -> Iterator[Outcome]:
             yield Outcome(call.node, call.ended_ns, call.is_in_time)
 
 
-def _alarm(recording: Recording, doubts_ns: dict[str, int]) -> str:
-    """Return what the player must not miss, or ""."""
+def _rival_leaders(recording: Recording) -> str:
+    """Return a sentence if several nodes lead now. That need not be harm: a safe design lets only one of them act."""
     end_ns = recording.info.end_ns
-    if any(overlap.end_ns == end_ns for overlap in overlaps_of(recording)):
-        leaders = sorted({term.node for term in terms_of(recording) if known_until_ns(recording, term) == end_ns})
-        return f"Split brain: {name_nodes(leaders)} each believe that they lead."
-    if nodes := sorted(doubts_ns):
-        length = span_text(max(doubts_ns.values()) / NS_PER_S)
-        return f"{name_nodes(nodes)} {is_or_are(nodes)} in doubt: no decision for {length}."
-    return ""
+    if not any(overlap.end_ns == end_ns for overlap in overlaps_of(recording)):
+        return ""
+    leaders = sorted({term.node for term in terms_of(recording) if known_until_ns(recording, term) == end_ns})
+    return f"{name_nodes(leaders)} each believe that they lead."

@@ -1,14 +1,13 @@
 """The remedies of a pattern, and the files in which a game is played again with one of them."""
 
-from collections.abc import Sequence
-from contextlib import suppress
+from copy import deepcopy
 
 import msgspec
 
 from chaosctl.experiment.toml.overrides import apply_overrides
-from chaosctl.faults.row import FaultRow
+from chaosctl.node.challenge import Remedy
 from chaosctl.patterns import load_pattern
-from chaosctl.play.game import Game, Tables, options_of, time_text, times_of
+from chaosctl.play.game import Game, Tables, options_of
 from chaosctl.runner.plan import Plan
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
@@ -16,27 +15,27 @@ from chaosctl.support.units import NS_PER_S
 COSTS_NS = 2 * NS_PER_S
 
 
-def remedies_of(game: Game) -> dict[str, tuple[str, ...]]:
-    """Return the overrides of each remedy that would change the system. That of a broken variant has none."""
+def remedies_of(game: Game) -> dict[str, Remedy]:
+    """Return each remedy that would change the system, by its label. That of a broken variant has no settings."""
     pattern = game.plan.subject.pattern
     if pattern is None or not game.is_simulated:
         return {}
     if "broken" in game.data["system"]:
-        return {"the correct protocol": ()}
+        return {"with the correct protocol": Remedy([])}
     options = msgspec.structs.asdict(options_of(game.plan))
     present = {f"system.options.{name}={value}" for name, value in options.items()}
-    return {name: changes for name, changes in pattern.remedies.items() if not present.issuperset(changes)}
+    return {label: remedy for label, remedy in pattern.remedies.items() if not present.issuperset(remedy.settings)}
 
 
-def with_remedy(game: Game, remedy: str) -> Game:
+def with_remedy(game: Game, remedy: Remedy) -> Game:
     """Return the game with a remedy. If that is another pattern, it keeps the options that both have.
 
     A pattern with fewer roles runs on the nodes of those alone, so that each node keeps its data.
     """
-    cured, changes = game.copy(), remedies_of(game)[remedy]
+    cured = game.copy()
     system = cured.data["system"]
     system.pop("broken", None)
-    apply_overrides(cured.data, changes)
+    apply_overrides(cured.data, remedy.settings)
     if system["pattern"] != game.data["system"]["pattern"]:
         system.pop("roles", None)
         pattern, placement = load_pattern(system["pattern"]), game.plan.subject.placement
@@ -48,25 +47,27 @@ def with_remedy(game: Game, remedy: str) -> Game:
     return cured
 
 
-def moves_for(cured: Game, tables: Tables, rows: Sequence[FaultRow], end_ns: int) -> tuple[Tables, list[str]]:
-    """Return the moves of a game as far as the cured system has them, and the names of those that it has not.
+def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: Tables) -> Plan | None:
+    """Return the same moves in the other design, or None if it lacks a node, a message or a command of theirs.
 
-    If it lacks the step for which a crash waited, that crash comes at the same time as it did in the game. An
-    operation for a node that it lacks goes to its first one.
+    A client is free to choose its node, so an operation for one that the other design lacks goes to its first.
     """
-    faults, left_out = [], []
-    for table in tables.faults:
-        at = time_text(times_of("applied", rows, end_ns).get(table["name"], 0))
-        for fault in (table, {key: value for key, value in table.items() if key != "when"} | {"at": at}):
-            with suppress(BadInput):
-                cured.plan_until(end_ns, Tables([fault]))
-                faults.append(fault)
-                break
-        else:
-            left_out.append(table["name"])
-    nodes = plan_of_costs(cured).subject.nodes
-    script = [step if step["node"] in nodes else step | {"node": nodes[0]} for step in tables.script or ()]
-    return Tables(faults, None if tables.script is None else script), left_out
+    faults = deepcopy(tables.faults)
+    for fault in faults:
+        for selector in (fault.get("when"), fault.get("match")):
+            if selector and selector.get("message") in remedy.messages:
+                selector["message"] = remedy.messages[selector["message"]]
+
+    cured = with_remedy(game, remedy)
+    script = deepcopy(tables.script)
+    try:
+        nodes = plan_of_costs(cured).subject.nodes
+        for step in script or ():
+            if step["node"] not in nodes:
+                step["node"] = nodes[0]
+        return cured.plan_until(end_ns, Tables(faults, script))
+    except BadInput:
+        return None
 
 
 def plan_of_costs(game: Game) -> Plan:

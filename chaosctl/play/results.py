@@ -1,107 +1,119 @@
-"""What the page says about a simulation of the whole game: its verdict, the challenge, and how a remedy compares."""
+"""What the page says about the outcome of a game: its verdict, the clients' card, and how a remedy compares."""
 
-from collections.abc import Set
+import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import workload_calls
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredRun
-from chaosctl.node.challenge import Played
-from chaosctl.play.data import Holding
-from chaosctl.play.engine import Forecast
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.node.challenge import CardLine, Played
+from chaosctl.play.data import Holdings, tables_in
+from chaosctl.play.engine import Forecast, View
 from chaosctl.play.game import options_of
-from chaosctl.play.picture import exchange_words
+from chaosctl.play.picture import exchange_words, rows_between
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.wording.formatting import format_measured, span_text
 from chaosctl.runner.result import RunResult
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError
 from chaosctl.support.text import as_sentence, printable
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
-HARMS = {
-    "availability": "availability, whole game",
-    "takeover-time": "time without a leader",
-    "in-doubt-time": "longest time in doubt",
-}
-COSTS = {
-    "latency-p50": "usual latency*",
-    "messages-per-operation": "messages per operation*",
-    "syncs-per-operation": "disk syncs per operation*",
-}
-"""The metrics of a comparison, with their labels. A cost comes from a run without faults, which would distort it."""
-COSTS_NOTE = "* Under load, and without faults."
-
-MAX_OWN_OPERATIONS = 4
+MAX_ANSWERS = 3
+MAX_CARD_LINES = 3
 
 
-class Result(NamedTuple):
-    """A judged run, and what its nodes held at the time that the page shows."""
+class JudgedGame(NamedTuple):
+    """A simulation of the whole game, in which all faults heal at `end_ns`."""
 
     run: RunResult
-    holdings: dict[str, Holding]
+    rows: Rows
+    holdings: Holdings
+    end_ns: int
 
     def summary(self) -> Summary:
         experiment = StoredExperiment(highlight=self.run.plan.experiment.highlight)
         return summary_of(StoredRun(Path(), {}, self.run.recording, self.run.verdict, self.run.metrics, experiment))
 
-
-def forecast_of(result: Result, now_ns: int, end_ns: int) -> Forecast:
-    summary, verdict = result.summary(), result.run.verdict.verdict
-    is_explained = summary.consistency.result == "fail" or not summary.reasons
-    why = summary.consistency.value if is_explained else summary.reasons[0]
-    rows = summary.metrics if result.run.recording.info.is_scripted else [summary.downtime, *summary.metrics]
-    metrics = "; ".join(f"{row.name}: {row.value}" for row in rows)
-    has_harm = verdict == "fail" or not all(
-        call.is_in_time and not call.last.refused_by for call in workload_calls(result.run.recording)
-    )
-    return Forecast(now_ns, end_ns, verdict, as_sentence(printable(why)), metrics, has_harm)
-
-
-def is_challenge_met(result: Result, now_ns: int, end_ns: int) -> bool:
-    """Return whether the run meets the challenge of its pattern with what has happened until now."""
-    run = result.run
-    pattern = run.plan.subject.pattern
-    if not (pattern and pattern.challenge):
-        return False
-    has_ended = end_ns <= now_ns + NS_PER_MS  # Otherwise the metrics include what the page has not shown yet.
-    measured = {name: run.metrics.find(name) for name in run.metrics if has_ended}
-    played = Played(
-        options_of(run.plan),
-        [row for row in run.recording.operations if row.time <= now_ns],
-        [row for row in run.recording.events if row.time <= now_ns],
-        {name: each.value for name, each in measured.items() if each and each.value is not None},
-    )
-    return bool(pattern.challenge.is_met(played))
-
-
-def column_of(result: Result, without_faults: Result, sent_ns: Set[int]) -> dict[str, str]:
-    """Return one side of a comparison, by label. `sent_ns` has the times at which the player has sent operations."""
-    summary, workload = result.summary(), result.run.plan.workload
-    own = [call for call in workload_calls(result.run.recording) if call.invoked.time in sent_ns]
-    column = {
-        "verdict": summary.label,
-        "why unknown": " ".join(summary.reasons[:1]) if summary.verdict == "unknown" else "",
-        "consistency": summary.consistency.value,
-        "downtime": "" if result.run.recording.info.is_scripted else summary.downtime.value,
-        "your operations": "\n".join(
-            f"{call.node}: {exchange_words(call, workload)}, in {span_text(call.elapsed_ns / NS_PER_S)}"
-            for call in own[-MAX_OWN_OPERATIONS:]
-        ),
-        "data now": "\n".join(filter(None, (_data_text(*each) for each in sorted(result.holdings.items())))),
-    }
-    totals = [item.total for holding in result.holdings.values() for item in holding.items if item.total]
-    if totals and (missing := totals[0][1] - sum(total for total, _due in totals)) and summary.verdict == "pass":
-        column["data now"] += (
-            f"\n({abs(missing)} {'missing' if missing > 0 else 'extra'} until all transfers have ended)"
+    def forecast(self, now_ns: int) -> Forecast:
+        summary, verdict = self.summary(), self.run.verdict.verdict
+        is_explained = summary.consistency.result == "fail" or not summary.reasons
+        why = summary.consistency.value if is_explained else summary.reasons[0]
+        final_tables = tables_in(self.holdings.at(sys.maxsize)) if verdict == "fail" else {}
+        return Forecast(
+            now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables
         )
-    for labels, metrics in ((HARMS, result.run.metrics), (COSTS, without_faults.run.metrics)):
-        for name, label in labels.items():
-            column[label] = format_measured(metrics.find(name), metrics[name].unit) if name in metrics else ""
-    return column
+
+    def column(self, without_faults: RunResult) -> dict[str, str]:
+        """Return one side of a comparison, by label. Its latency is of a run without faults, which would distort it."""
+        pattern = self.run.plan.subject.pattern
+        assert pattern, "only a pattern is simulated"
+        prices = []
+        for name, words in pattern.price.items():
+            measured = self.run.metrics.find(name)
+            if measured and measured.value:
+                amount = format_measured(measured, self.run.metrics[name].unit)
+                prices.append(f"{amount} {words or name.replace('-', ' ')}")
+        if latency := without_faults.metrics.find("latency-p50"):
+            prices.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} usual latency")
+        forecast = self.forecast(self.end_ns)
+        harm = "none" if forecast.verdict == "pass" else forecast.why
+        return {"harm": harm, "downtime": forecast.downtime, "price": printable("; ".join(prices))}
+
+    def _downtime(self, summary: Summary) -> str:
+        if not self.run.recording.info.is_scripted:
+            return summary.downtime.value
+        # The player's few operations cannot show how long an outage is.
+        calls = workload_calls(self.run.recording)
+        unserved_count = sum(map(_is_unserved, calls))
+        if unserved_count:
+            return f"{unserved_count} of {len(calls)} not served"
+        if not calls:
+            return "no client has asked"
+        return f"longest wait {span_text(max(call.elapsed_ns for call in calls) / NS_PER_S)}"
 
 
-def _data_text(node: str, holding: Holding) -> str:
-    """Return the first table of a node, or else its first variable."""
-    for item in sorted((each for each in holding.items if each.cells), key=lambda each: each.shape != "table")[:1]:
-        cells = [f"{cell.key} {cell.text}{' (locked)' * cell.is_locked}".strip() for cell in item.cells]
-        return f"{node} {item.name}: {item.count if item.shape == 'log' else ', '.join(cells)}"
-    return ""
+class ClientCard(NamedTuple):
+    """What the clients were told last, how that compares with the data, and whether that meets the challenge."""
+
+    answers: list[CardLine]
+    lines: list[CardLine]
+    is_met: bool = False
+
+
+def client_card(view: View, now_ns: int) -> ClientCard:
+    """Return the card at this time. The challenge is judged with it, so that the two cannot disagree."""
+    info = replace(view.info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
+    calls = calls_of(Recording(info, rows_between(view.rows.operations, 0, now_ns)))
+    answers = [
+        CardLine(f"{call.node}: {exchange_words(call, view.plan.workload)}", _is_unserved(call))
+        for call in calls[-MAX_ANSWERS:]
+    ]
+    lines = []
+    if any(map(_is_unserved, calls[:-MAX_ANSWERS])):
+        lines.append(CardLine(f"Not served: {sum(map(_is_unserved, calls))} of {len(calls)} operations.", is_harm=True))
+    pattern = view.plan.subject.pattern
+    if not (pattern and view.holdings):
+        return ClientCard(answers, lines)
+
+    events = rows_between(view.rows.events, 0, now_ns)
+    final_tables = view.forecast.final_tables if view.forecast else {}
+    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.holdings), final_tables)
+    is_met = False
+    try:
+        with converting_errors():
+            is_met = bool(pattern.challenge and pattern.challenge.is_met(played))
+            if pattern.client_card:
+                lines += [CardLine(printable(text), is_harm) for text, is_harm in pattern.client_card(played)]
+    except ChaosctlError as bug:  # A mistake in a picture must not end the game.
+        lines.append(CardLine(printable(f"cannot be shown: {bug}")))
+    lines.sort(key=lambda line: not line.is_harm)
+    return ClientCard(answers, lines[:MAX_CARD_LINES], is_met)
+
+
+def _is_unserved(call: Call) -> bool:
+    return call.completed is not None and not call.is_in_time

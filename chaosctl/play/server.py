@@ -27,7 +27,7 @@ import msgspec
 from chaosctl.play.engine import Comparison, Control, Engine, Forecast
 from chaosctl.play.game import Command, Refused
 from chaosctl.play.picture import Painter, Picture
-from chaosctl.play.remedies import remedies_of
+from chaosctl.play.results import ClientCard, client_card
 from chaosctl.play.simulated import SPEEDS
 from chaosctl.reports import html
 from chaosctl.support.errors import BadInput
@@ -67,6 +67,15 @@ HEADERS = {
 }
 
 
+class ShownChallenge(msgspec.Struct):
+    """A `Challenge` without its function."""
+
+    goal: str
+    hint: str
+    moves: tuple[str, ...]
+    message: str
+
+
 class Setup(msgspec.Struct):
     """What stays the same throughout a game."""
 
@@ -77,9 +86,8 @@ class Setup(msgspec.Struct):
     """Empty on processes."""
     steps: list[str]
     commands: list[str]
-    remedies: list[str]
-    challenge: tuple[str, str] | None
-    """Its goal and its hint."""
+    challenge: ShownChallenge | None
+    nodes: tuple[str, ...]
     has_leader: bool
     span_ns: int
     max_length_ns: int
@@ -122,7 +130,8 @@ class Frame(msgspec.Struct):
     """They come from the moves, so they show at once."""
     has_moves: bool
     forecast: Forecast | None
-    is_met: bool
+    card: ClientCard | None
+    remedies: list[str]
     comparison: Comparison | None
     is_over: bool
     result: Result | None
@@ -177,6 +186,9 @@ class Server(ThreadingHTTPServer):
     def setup(self) -> Setup:
         game = self._engine.game
         experiment, pattern = game.plan.experiment, game.plan.subject.pattern
+        challenge = None
+        if pattern and pattern.challenge and game.is_simulated:
+            challenge = msgspec.convert(pattern.challenge._asdict(), ShownChallenge)
         return Setup(
             name=printable(experiment.system.subject),
             system=printable(experiment.system.text()),
@@ -184,8 +196,8 @@ class Server(ThreadingHTTPServer):
             speeds=SPEEDS if game.is_simulated else (),
             steps=list(game.steps),
             commands=list(game.commands),
-            remedies=list(remedies_of(game)),
-            challenge=pattern.challenge[:2] if pattern and pattern.challenge and game.is_simulated else None,
+            challenge=challenge,
+            nodes=tuple(game.info.nodes),
             has_leader=game.info.leader_event is not None,
             span_ns=SPANS_NS[game.is_simulated],
             max_length_ns=self._engine.max_length_ns,
@@ -194,15 +206,19 @@ class Server(ThreadingHTTPServer):
     def frame(self) -> Frame:
         engine, game = self._engine, self._engine.game
         with self._lock:
-            picture = None
+            picture = card = None
             if engine.is_over:
                 engine.watched_s = time.monotonic()
             else:
                 engine.advance()
-            if not engine.waits_for:
+            waits_for, comparison, view = engine.waits_for, engine.comparison, engine.view()
+            if not waits_for:
+                if self._painter.plan is not view.plan:
+                    self._painter = Painter(view.plan, view.info)
                 span_ns, sent_ns = SPANS_NS[game.is_simulated], {move.time_ns for move in game.moves if move.script}
-                picture = self._painter.picture(engine.rows, engine.now_ns, span_ns, engine.holdings(), sent_ns)
-            active, armed = game.faults_at(engine.moves_until_ns, engine.rows.faults)
+                picture = self._painter.picture(view.rows, engine.now_ns, span_ns, view.holdings, sent_ns)
+                card = client_card(view, engine.now_ns)
+            active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
             return Frame(
@@ -213,13 +229,14 @@ class Server(ThreadingHTTPServer):
                 has_load=game.has_load(game.moves),
                 examples=game.next_examples(engine.rows.operations, engine.now_ns),
                 is_paused=engine.is_paused,
-                waits_for=engine.waits_for,
+                waits_for=waits_for,
                 picture=picture,
                 faults=faults,
                 has_moves=any(move.time_ns <= engine.moves_until_ns for move in game.moves),
-                forecast=engine.forecast,
-                is_met=engine.met_ns is not None,
-                comparison=engine.comparison,
+                forecast=view.forecast,
+                card=card,
+                remedies=engine.remedies,
+                comparison=comparison,
                 is_over=engine.is_over,
                 result=self._result,
             )

@@ -15,12 +15,12 @@ from operator import attrgetter
 from pathlib import Path
 
 from chaosctl.analysis.history.files.recorder import Recorder, Rows
-from chaosctl.play.data import Holding, Holdings, observed
-from chaosctl.play.engine import Comparison, Control, Engine
-from chaosctl.play.game import Command, Game, Move, Refused, Tables, first_error
+from chaosctl.play.data import Holdings, observed
+from chaosctl.play.engine import Comparison, Control, Engine, Forecast, View
+from chaosctl.play.game import Command, Game, Move, Refused, Tables, opening_ns
 from chaosctl.play.picture import MAX_FLIGHT_NS
-from chaosctl.play.remedies import moves_for, plan_of_costs, remedies_of, with_remedy
-from chaosctl.play.results import COSTS_NOTE, Result, column_of, forecast_of, is_challenge_met
+from chaosctl.play.remedies import plan_of_costs, plan_with_remedy, remedies_of, with_remedy
+from chaosctl.play.results import JudgedGame
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.plan import Plan
@@ -28,9 +28,9 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run import conclude, conduct, run_in_simulation
 from chaosctl.support.error_messages import converting_errors
-from chaosctl.support.errors import BadInput, ChaosctlError, RunError
+from chaosctl.support.errors import ChaosctlError, RunError
 from chaosctl.support.text import printable
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 SPEEDS = (0.01, 0.05, 0.2, 1.0)
 FIRST_SPEED = 0.05
@@ -91,22 +91,29 @@ class Simulated(Engine):
     def __init__(self, game: Game, results: Path) -> None:
         super().__init__(game, results)
         self.speed = FIRST_SPEED
+        self.now_ns = opening_ns(game.plan)
         self._shown = self._newest = Take(game, [], 0, 0)
         self._wanted_remedy = ""
+        self._sides: list[tuple[JudgedGame, Forecast]] = []
+        """Of the comparison: as played, and with the remedy."""
         self._status = RunStatus()
         """Of the simulation that the main thread runs now. A move interrupts it."""
 
     @property
     def waits_for(self) -> str:
-        return "" if self._shown.shows(self.game.moves, self.now_ns) and not self._wanted_remedy else "Simulating"
+        is_ready = self.comparison or self._shown.shows(self.game.moves, self.now_ns)
+        return "" if is_ready and not self._wanted_remedy else "Simulating"
 
     @property
     def pace(self) -> float:
         is_following = any(move.script and 0 <= self.now_ns - move.time_ns < FOLLOW_NS for move in self.game.moves)
         return FOLLOW_SPEED if is_following and self.speed == FIRST_SPEED else self.speed
 
-    def holdings(self) -> dict[str, Holding]:
-        return self._shown.holdings.at(self.now_ns)
+    def view(self) -> View:
+        if self.comparison:
+            side, forecast = self._sides[1 if self.comparison.shows_remedy else 0]
+            return View(side.run.plan, side.run.recording.info, side.rows, side.holdings.at(self.now_ns), forecast)
+        return super().view()._replace(holdings=self._shown.holdings.at(self.now_ns))
 
     # The main thread.
 
@@ -117,7 +124,9 @@ class Simulated(Engine):
             newest, lead_ns = self._newest, max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
             # A move first changes the list and then interrupts, so it may hit the very simulation that it needs.
             is_stale = newest.moves is not moves or newest.status.interrupted
-            if is_stale or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
+            if self.comparison:
+                time.sleep(POLL_S)
+            elif is_stale or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
                 self._simulate(moves, now_ns, max([now_ns, *(move.time_ns for move in moves)]) + lead_ns)
                 next_forecast_s = 0.0
             elif self._wanted_remedy:
@@ -148,50 +157,58 @@ class Simulated(Engine):
             return
         end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
         with self._saving_at_errors(end_ns, tables):
-            result = self._judge(self.game.plan_until(end_ns, tables), moves, now_ns)
-        if result and self._is_wanted(moves):
-            self.forecast = forecast_of(result, now_ns, end_ns)
-            if self.met_ns is None and is_challenge_met(result, now_ns, end_ns):
-                self.met_ns = now_ns
+            judged = self._judge(self.game.plan_until(end_ns, tables), moves)
+        if judged is None:
+            return
+        forecast = judged.forecast(now_ns)
+        remedies = remedies_of(self.game)
+        fitting = [label for label in remedies if plan_with_remedy(self.game, remedies[label], end_ns, tables)]
+        if self._is_wanted(moves):
+            self.remedies, self.forecast = fitting, forecast
 
-    def _compare(self, remedy: str, moves: list[Move], now_ns: int) -> None:
-        rows = self._newest.recorder.rows()
-        end_ns, tables = self._ending_at(moves, now_ns, rows)
-        cured = with_remedy(self.game, remedy)
-        changes = " and ".join(remedies_of(self.game)[remedy])
-        note = f"{COSTS_NOTE} To keep the remedy, {f'set {changes}' if changes else 'remove system.broken'}."
-        try:
-            cured_tables, left_out = moves_for(cured, tables, rows.faults, end_ns)
-            plans = [(self.game.plan_until(end_ns, tables), plan_of_costs(self.game))]
-            plans += [(cured.plan_until(end_ns, cured_tables), plan_of_costs(cured))]
-        except BadInput as error:
-            self.comparison = Comparison(remedy, [], printable(f"It does not fit this game: {first_error(error)}"))
+    def _compare(self, label: str, moves: list[Move], now_ns: int) -> None:
+        end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
+        remedy = remedies_of(self.game)[label]
+        cured_plan = plan_with_remedy(self.game, remedy, end_ns, tables)
+        if cured_plan is None or not moves:  # The moves have changed since it was offered.
             return
 
-        columns = []
-        for pair in plans:
+        start_ns = min(now_ns, moves[0].time_ns - 1)
+        designs = (self.game, self.game.plan_until(end_ns, tables)), (with_remedy(self.game, remedy), cured_plan)
+        sides, columns = [], []
+        for game, plan in designs:
             with self._saving_at_errors(end_ns, tables):
-                result, without_faults = (self._judge(plan, moves, now_ns) for plan in pair)
-            if not (result and without_faults):
+                judged = self._judge(plan, moves, watch_from_ns=start_ns)
+                without_faults = self._judge(plan_of_costs(game), moves)
+            if judged is None or without_faults is None:
                 return
-            columns.append(column_of(result, without_faults, {move.time_ns for move in moves if move.script}))
-        left, right = columns
-        warning = f"Left out on the right, where that node, message or command does not exist: {', '.join(left_out)}."
-        both = [(label, left[label], right[label]) for label in left if left[label] or right[label]]
-        self.comparison = Comparison(remedy, both, printable(note), printable(warning) if left_out else "")
+            sides.append((judged, judged.forecast(now_ns)))
+            columns.append(judged.column(without_faults.run))
 
-    def _judge(self, plan: Plan, moves: list[Move], now_ns: int) -> Result | None:
-        """Simulate a whole run, and look at its data at `now_ns`. Return None if a move comes meanwhile."""
+        played, cured = columns
+        rows = [(name, played[name], cured[name]) for name in played]
+        change = f"set {' and '.join(remedy.settings)}" if remedy.settings else "remove system.broken"
+        self._sides = sides
+        self.comparison = Comparison(label, rows, printable(f"In a file, {change}."), start_ns, end_ns - 1, now_ns)
+
+    def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
+        """Simulate a whole run, and watch its data from a time on or only at its end. Return None if a move comes."""
         recorder, holdings = Recorder.in_memory(), Holdings()
         status = self._status = RunStatus()
 
-        async def look_and_conduct(conductor: Conductor) -> None:
-            conductor.clock.call_at(now_ns, holdings.look_once)
+        async def watch_and_conduct(conductor: Conductor) -> None:
+            if watch_from_ns is not None:
+                conductor.clock.call_at(watch_from_ns, holdings.begin)
             await conduct(conductor)
+            holdings.begin()
+            holdings.is_watching = False  # The nodes are about to be stopped.
 
         if self._is_wanted(moves):
-            host_simulation_in_memory(look_and_conduct, observed(plan, holdings), recorder, status)
-        return Result(conclude(plan, None, recorder, status), holdings.at(now_ns)) if self._is_wanted(moves) else None
+            host_simulation_in_memory(watch_and_conduct, observed(plan, holdings), recorder, status)
+        if not self._is_wanted(moves):
+            return None
+        run = conclude(plan, None, recorder, status)
+        return JudgedGame(run, recorder.rows(), holdings, to_ns(plan.experiment.duration))
 
     @contextmanager
     def _saving_at_errors(self, end_ns: int, tables: Tables) -> Iterator[None]:
@@ -210,6 +227,7 @@ class Simulated(Engine):
         return self.game.end_ns(now_ns, rows.faults), self.game.tables(moves, rows.faults, until_ns=now_ns)
 
     def finish(self) -> Path:
+        self._close_comparison()
         self.game.save(*self._ending_at(self.game.moves, self.now_ns, self.rows))
         folder = run_in_simulation(
             load_plan(self.game.file, seed=None, overrides=[], simulate=True), self.results
@@ -235,6 +253,8 @@ class Simulated(Engine):
         super().advance()
 
     def move(self, command: Command) -> None:
+        if self.comparison:
+            raise Refused("First go back to the game.")
         self.require_start()
         self.now_ns = self.game.make_move(command, self.now_ns, self.rows).time_ns
         self._saw_new_moves()
@@ -242,7 +262,7 @@ class Simulated(Engine):
     def control(self, control: Control) -> None:
         match control.action:
             case "pause":
-                self.is_paused, self.comparison = not self.is_paused, None
+                self.is_paused = not self.is_paused
             case "speed" if control.value in SPEEDS:
                 self.speed = control.value
             case "step" if not self.waits_for:
@@ -250,42 +270,60 @@ class Simulated(Engine):
                 self._go_to(self._next_row_ns())
             case "rewind" | "stop":
                 self.is_paused = self.is_paused or control.action == "stop"
-                self.now_ns = round(max(0, min(self.now_ns, control.value * NS_PER_S)))
-                self._forget_results()
-            case "reset":
-                self.is_paused, self.now_ns, self.game.moves = False, 0, []
-                self._saw_new_moves()
-            case "load-on":
-                self.game.turn_load_on()
-                self.met_ns = None
-                self._saw_new_moves()
+                self._seek(control.value * NS_PER_S)
             case "cure":
-                if control.name and control.name not in remedies_of(self.game):
-                    raise Refused("There is no such remedy.")
-                self.is_paused, self.comparison, self._wanted_remedy = True, None, control.name
-            case "undo":
-                moves = [move for move in self.game.moves if move.time_ns <= self.now_ns]
-                if not moves:
-                    raise Refused("There is no move to undo.")
-                self.is_paused, self.now_ns, self.game.moves = True, moves[-1].time_ns - 1, moves[:-1]
+                self._show_side(control.name)
+            case "close":
+                self._close_comparison()
+            case "reset" | "load-on" | "undo":
+                self._close_comparison()
+                self._take_back(control.action)
                 self._saw_new_moves()
+
+    def _take_back(self, action: str) -> None:
+        """Take back all moves, the player's operations, or the last move."""
+        if action == "reset":
+            self.is_paused, self.now_ns, self.game.moves = False, opening_ns(self.game.plan), []
+        elif action == "load-on":
+            self.game.turn_load_on()
+        elif moves := [move for move in self.game.moves if move.time_ns <= self.now_ns]:
+            self.is_paused, self.now_ns, self.game.moves = True, moves[-1].time_ns - 1, moves[:-1]
+        else:
+            raise Refused("There is no move to undo.")
+
+    def _show_side(self, remedy: str) -> None:
+        if self.comparison and remedy in ("", self.comparison.remedy):
+            self.comparison.shows_remedy = bool(remedy)
+        elif remedy in self.remedies:
+            self._close_comparison()
+            self.is_paused, self._wanted_remedy = True, remedy
+        else:
+            raise Refused("That design cannot meet these moves.")
+
+    def _close_comparison(self) -> None:
+        if self.comparison:
+            self.is_paused, self.now_ns = True, self.comparison.left_at_ns
+            self.comparison = None
 
     def _saw_new_moves(self) -> None:
-        self._forget_results()
+        self.forecast, self.remedies = None, []
         self._status.interrupted = True
 
-    def _forget_results(self) -> None:
-        self.forecast = self.comparison = None
-        if self.met_ns is not None and self.met_ns > self.now_ns:
-            self.met_ns = None
+    def _seek(self, time_ns: float) -> None:
+        if self.comparison:
+            self.now_ns = round(max(self.comparison.start_ns, min(self.comparison.end_ns, time_ns)))
+        else:
+            self.now_ns = round(max(0, min(self.now_ns, time_ns)))
+            self.forecast, self.remedies = None, []
 
     def _go_to(self, time_ns: int) -> None:
-        self.now_ns = max(self.now_ns, min(time_ns, self._shown.reached_ns - 1))
+        last_ns = self.comparison.end_ns if self.comparison else self._shown.reached_ns - 1
+        self.now_ns = max(self.now_ns, min(time_ns, last_ns))
 
     def _next_row_ns(self) -> int:
         """Return when the next message is sent or arrives, or the next event or fault happens."""
         times_ns = [self.now_ns + NS_PER_S]
-        for rows in self.rows:
+        for rows in self.view().rows:
             position = bisect_right(rows, self.now_ns, key=attrgetter("time"))
             times_ns += [row.time for row in rows[position : position + 1]]
         return min(times_ns)

@@ -86,7 +86,42 @@ class Page:
     def __init__(self, browser: Any, player: Player) -> None:
         self.browser = browser
         browser.get(player.address)
-        wait_for(lambda: self.texts("#lanes .served") or ("Load on" in self.texts("#load") and self.texts(".card")))
+        self.player = player
+        if player.frame()["has_load"]:
+            player.wait_until_served()
+        wait_for(lambda: self.texts(".node") and self.texts("#told p"))
+
+    def follow(self, steps: Sequence[Any]) -> None:
+        """Play the steps of a hint, with time stopped for each move."""
+        self.speed(0.2)
+        self.toggle_time()
+        leaders = self.texts(".node.leader .name")
+        for step in steps:
+            if isinstance(step, int):
+                self._run_for(step)
+                continue
+            nodes = leaders if step.nodes == ["leader"] else step.nodes
+            match step.value:
+                case None:
+                    self.move(step.action, *nodes)
+                case dict():
+                    self.send(step.name, *nodes, *step.value.values())
+                case list():
+                    self.send(step.name, *nodes, *step.value)
+                case _:
+                    self.send(step.name, *nodes, step.value)
+
+    def toggle_time(self) -> None:
+        was_paused = self.player.frame()["is_paused"]
+        self.click("#pause")
+        wait_for(lambda: self.player.frame()["is_paused"] != was_paused)
+
+    def _run_for(self, length_ms: int) -> None:
+        """Let exactly this time pass, however late the click comes that stops it."""
+        end_ns = self.player.frame()["now_ns"] + length_ms * 10**6
+        self.toggle_time()
+        wait_for(lambda: self.player.frame()["now_ns"] >= end_ns)
+        self.player.post("time", action="stop", value=end_ns / 1e9)
 
     def click(self, *selectors: str) -> None:
         for selector in selectors:
@@ -114,7 +149,7 @@ class Page:
 
     def cure(self, remedy: str) -> dict[str, tuple[str, str]]:
         """Try a remedy, and return both results by their label."""
-        wait_for(lambda: self.browser.find_element("id", "remedies").is_displayed())
+        wait_for(lambda: remedy in self.texts("#remedies button"))
         self.click(f"#remedies button:nth-of-type({self.texts('#remedies button').index(remedy) + 1})")
         self.wait_for_text("#comparison th", re.escape(remedy))
         cells = self.texts("#comparison :is(th, td)")

@@ -42,7 +42,7 @@ def status_of(player, *request):
 
 @pytest.mark.thorough
 def test_nobody_else_can_play():
-    with playing("raft") as player:
+    with playing("raft", "--set", "workload.rate=10") as player:
         player.wait_until_served()
         place = urlsplit(player.address)
         listening = [each.laddr for each in psutil.Process(player.process.pid).net_connections() if not each.raddr]

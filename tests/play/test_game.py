@@ -3,10 +3,9 @@
 import random
 import re
 import shutil
-import threading
 import time
 import tomllib
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import get_args
 
@@ -18,6 +17,7 @@ from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment.library import experiment_names
 from chaosctl.patterns import PATTERNS
+from chaosctl.play.data import tables_in
 from chaosctl.play.engine import Control
 from chaosctl.play.game import Action, Command, Game, Refused
 from chaosctl.play.picture import Painter
@@ -27,27 +27,10 @@ from chaosctl.reports.wording.formatting import span_text
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL
+from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
 from tests.play.player import EXAMPLES, wait_for
 
 NO_ROWS = Rows([], [], [], [])
-
-
-@contextmanager
-def simulating(experiment, *overrides):
-    engine = Simulated(Game(experiment, overrides, on_processes=False), Path("results"))
-    engine.is_paused = True
-    thread = threading.Thread(target=engine.play)
-    thread.start()
-    try:
-        yield engine
-    finally:
-        engine.end()
-        thread.join()
-
-
-def go_to(engine, time_ms):
-    engine.now_ns = time_ms * NS_PER_MS
-    wait_for(lambda: engine.advance() or not engine.waits_for)
 
 
 def until(time_ns, rows):
@@ -70,12 +53,6 @@ def random_command(chance, engine):
     )
 
 
-def try_remedy(engine, remedy):
-    """Return both results by their label."""
-    engine.control(Control("cure", name=remedy))
-    return {label: results for label, *results in wait_for(lambda: engine.comparison).rows}
-
-
 @pytest.mark.ci_rows(2)
 @pytest.mark.thorough
 @pytest.mark.scaled
@@ -93,13 +70,17 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
             if chance.random() < 0.1 and game.moves:
                 engine.control(Control("undo"))
             go_to(engine, engine.now_ns // NS_PER_MS + chance.choice([0, 30, 200]))
-            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.holdings())
+            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.view().holdings)
             assert "cannot be shown" not in [item.name for node in picture.nodes for item in node.items]
             active, _armed = game.faults_at(engine.now_ns, engine.rows.faults)
             crashed = {node for fault in active if fault.state == "down" for node in fault.nodes}
             assert crashed <= {node.name for node in picture.nodes if node.status == "down"}
-        assert picture == Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, NS_PER_S, engine.holdings())
-        for remedy in remedies_of(game):
+        assert picture == Painter(game.plan, game.info).picture(
+            engine.rows, engine.now_ns, NS_PER_S, engine.view().holdings
+        )
+        wait_for_verdict(engine)
+        assert "cannot be shown" not in str(card_of(engine))
+        for remedy in engine.remedies:
             assert try_remedy(engine, remedy)
     run = read_run(engine.finish())
     recording, now_ns = run.recording, engine.now_ns
@@ -127,7 +108,7 @@ def test_every_shipped_pattern_and_service_opens():
 
 
 def game_after(*commands):
-    game = Game("raft", [], on_processes=False)
+    game = Game("raft", ["workload.rate=10"], on_processes=False)
     for number, command in enumerate(commands, 1):
         game.make_move(Command(*command), number * NS_PER_S, NO_ROWS)
     return game
@@ -197,8 +178,10 @@ def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monke
 
 
 def test_a_move_is_refused_until_a_client_was_served():
-    with simulating("raft") as engine, pytest.raises(Refused, match="still starting"):
-        engine.move(Command("crash", ["n1"]))
+    with simulating("raft") as engine:
+        go_to(engine, 0)
+        with pytest.raises(Refused, match="still starting"):
+            engine.move(Command("crash", ["n1"]))
 
 
 def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing():
@@ -277,7 +260,7 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     Path("mine.toml").write_text("""
         system = { pattern = "raft", nodes = 3 }
         faults = [{ kind = "crash", target = "leader", at = "1s" }]
-        expect.thresholds = [{ metric = "takeover-time", max = "1ms" }]
+        expect.thresholds = ["takeover-time <= 1ms"]
     """)
     with simulating("mine.toml", "seed=1") as engine:
         assert "cannot measure a threshold on takeover-time" in engine.game.text_without_moves()
@@ -288,13 +271,13 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
 
 @pytest.mark.thorough
 def test_turning_the_load_off_keeps_the_data_so_far():
-    with simulating("tcc") as engine:
+    with simulating("tcc", "workload.rate=10") as engine:
         go_to(engine, 1000)
         engine.move(Command("load-off"))
         before = [row.value for row in engine.rows.operations if row.type == "invoke" and row.time <= engine.now_ns]
         go_to(engine, 4000)
         balances = {
-            cell.key: int(cell.text) for node in ("n2", "n3") for cell in engine.holdings()[node].items[0].cells
+            cell.key: int(cell.text) for node in ("n2", "n3") for cell in engine.view().holdings[node].items[0].cells
         }
     assert [row.value for row in engine.rows.operations if row.type == "invoke"] == before
     paid = sum(each["amount"] * (1 if each["from"] == "a0" else -1) for each in before)
@@ -336,7 +319,7 @@ NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",)
 
 def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
     def shown():
-        items = engine.holdings()["n1"].items
+        items = engine.view().holdings["n1"].items
         return {item.name: [(cell.key, cell.text, cell.is_unsynced) for cell in item.cells] for item in items}
 
     Path("notes.py").write_text(NOTES)
@@ -351,7 +334,7 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
             "keys": [("k", "9", True)],
             "log": [(1, "7", False), (2, "8", True)],
         }
-        assert engine.holdings()["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
+        assert engine.view().holdings["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
 
         engine.move(Command("crash", ["n1"]))
         go_to(engine, 560)
@@ -371,20 +354,16 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
     with simulating("tcc", "workload.rate=0") as engine:
         engine.move(Command("isolate", ["n3"]))
         engine.move(Command("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
-        go_to(engine, 1000)
-        results = try_remedy(engine, "a message table")
-    assert ["→ ok" in text for text in results["your operations"]] == [False, True]
-    assert results["data now"][1].splitlines() == [
-        "n2 balances: a0 70",
-        "n3 balances: a1 100",
-        "(30 missing until all transfers have ended)",
-    ]
+        go_to(engine, 2000)
+        try_remedy(engine, "with a message table")
+        assert tables_in(engine.view().holdings)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}
+        assert card_of(engine).lines == [("170 in the accounts + 30 on its way = 200.", False)]
 
 
 def test_a_broken_variant_is_cured_by_the_correct_protocol():
     with simulating("split-brain", "system.options.rule=majority") as engine:
         assert remedies_of(engine.game) == {}
     game = Game("leader-workers/no-epoch", [], on_processes=False)
-    [remedy] = remedies_of(game)
+    [remedy] = remedies_of(game).values()
     assert plan_of_costs(game).experiment.system.broken
     assert not plan_of_costs(with_remedy(game, remedy)).experiment.system.broken

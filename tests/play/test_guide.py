@@ -1,12 +1,12 @@
-"""Moves in the experiments of the guide end as its text says. test_challenges.py plays "Try it by hand"."""
+"""Moves in the experiments of the guide end as its text says. test_hints.py plays "Try it by hand"."""
 
 import pytest
 
 from chaosctl.play.game import Command
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from tests.play.engines import go_to, simulating
 from tests.play.player import wait_for
-from tests.play.test_game import go_to, simulating
 
 pytestmark = pytest.mark.thorough
 

@@ -1,5 +1,6 @@
 """The page, played with clicks and keys in a real browser."""
 
+import re
 import shutil
 import tomllib
 from pathlib import Path
@@ -8,6 +9,8 @@ import pytest
 
 from chaosctl import api
 from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.patterns import load_pattern
+from tests.play.hints import HINTS
 from tests.play.player import EXAMPLES, Page, playing, wait_for
 
 pytestmark = pytest.mark.processes
@@ -57,8 +60,8 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         page.wait_for_text("#timeline li", rf"{leader} \(leader\) crashes")
         page.speed(0.2)
         wait_for(lambda: set(page.texts(".node.leader .name")) - {leader})
-        page.wait_for_text("#legend", "request_vote")
-        page.wait_for_text("#forecast", "(?s)PASS.*downtime")
+        page.wait_for_text("#forecast", "(?s)PASS.*Downtime")
+        page.click("#all-moves")
 
         page.move("pause", leader)
         page.wait_for_text("#notice", f"{leader} is down already")
@@ -86,7 +89,8 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         page.click("#pause")
         now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
         forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
-        loss = page.wait_for_text("#forecast", rf"{forecast['end_ns'] / 1e9:.3f} s: FAIL. (\d+ acknowledged [^.,]*)")[1]
+        page.wait_for_text("#forecast", re.escape(f"FAIL. {forecast['why']}"))
+        loss = page.wait_for_text("#forecast", r"\d+ acknowledged [^.,]*")[0]
         page.click("#finish")
         page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")
         page.wait_for_text("#report", "discards its diverging entries")
@@ -98,18 +102,18 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
 
 @pytest.mark.conformance
 def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart(browser):
-    with playing("two-phase-commit") as player:
+    with playing("two-phase-commit", "--set", "workload.rate=10") as player:
         page = Page(browser, player)
         page.click('#steps [value="message vote"]')
         page.move("arm", "n1")
         page.speed(0.2)
-        page.wait_for_text("#alarm.is-raised", "in doubt")
+        page.wait_for_text(".status", "in doubt for")
         assert page.texts(".node.down .name") == ["n1"]
         assert page.texts(".node.in-doubt")
         page.wait_for_text(".item", "in doubt")
 
         page.click("#faults button")
-        wait_for(lambda: not page.texts("#alarm.is-raised"))
+        wait_for(lambda: not page.texts(".node.in-doubt"))
         page.click("#finish")
         assert player.result()[0] == 0
     [fault] = tomllib.loads(Path("two-phase-commit-played.toml").read_text())["faults"]
@@ -122,7 +126,7 @@ def test_the_example_service_loses_writes_in_a_partition(browser):
     with playing("kvd/kvd.toml") as player:
         page = Page(browser, player)
         assert not browser.find_element("id", "undo").is_displayed()
-        page.wait_for_text('[data-node="n1"] .answer', r"last answer: (read|write) key \d.* → ok")
+        page.wait_for_text("#clients .answer", r"n1: (read|write) key \d.* → ok")
         page.move("isolate", "n1")
         wait_for(lambda: len(page.texts(".link.is-cut")) == 2)
         cut_ns = player.frame()["now_ns"]
@@ -171,3 +175,31 @@ def test_a_click_on_a_message_shows_its_content_and_can_drop_it(browser):
         assert player.result()[0] == 0
     recording = read_run(api.run("paxos-played.toml", simulate=True, results="again").folder).recording
     assert {row.node for row in recording.events if row.event == "promised"} == {"n1", "n2", "n3"} - {receiver}
+
+
+@pytest.mark.ci_rows(1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", HINTS)
+def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser):
+    screen = {"width": 1366, "height": 768, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+    try:
+        with playing(pattern) as player:
+            page = Page(browser, player)
+            assert page.texts("#goal") == [f"Challenge: {load_pattern(pattern).challenge.goal}"]
+            hint = HINTS[pattern]
+            page.follow(hint.steps)
+            page.wait_for_text("#goal", "Challenge met")
+            page.wait_for_text("#forecast", hint.verdict.upper())
+            remedy, verdict = next(iter(hint.remedies.items()))
+            assert list(page.cure(remedy)) == ["", "harm", "downtime", "price"]
+            page.wait_for_text("#forecast", verdict.upper())
+            page.click("#close-cure")
+            page.wait_for_text("#goal", "Challenge met")
+            assert not page.texts(".is-refusal")
+            overflowing = """return [document.documentElement, ...document.querySelectorAll(".card")]
+                .filter((each) => each.scrollHeight > each.clientHeight || each.scrollWidth > each.clientWidth)
+                .map((each) => each.innerText)"""
+            assert browser.execute_script(overflowing) == []
+    finally:
+        browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})

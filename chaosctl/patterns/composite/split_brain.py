@@ -21,10 +21,10 @@ B. Oki, B. Liskov, "Viewstamped Replication" (1988), for the change of leaders. 
 out of order, and a node comes back from a crash with what it synced.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from chaosctl.node.challenge import Challenge, Played
+from chaosctl.node.challenge import CardLine, Challenge, Played
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Pause, Variants, majority
@@ -279,7 +279,7 @@ class Account(Role["SplitBrainOptions"]):
         opening, term = self.options.opening, self.ledger.term
         return {
             "balance": Value("entry/", Entry, lambda entries: opening + sum(entry.amount for entry in entries)),
-            "entries": Log("entry/", Entry, lambda entry: f"{entry.amount:+}", lambda _entry: term),
+            "entries": Log("entry/", Entry, lambda entry: f"{entry.amount:+}", lambda _entry: term, first_index=0),
         }
 
     # Clients.
@@ -533,12 +533,12 @@ class SplitBrainOptions(BullyOptions, frozen=True):
     """How long a new leader waits for the account entries of the other nodes."""
 
 
-def is_overdrawn(played: Played) -> bool:
-    """Return whether clients were paid more than the account ever had."""
-    signs = {"deposit": 1, "withdraw": -1}
-    confirmed = [row for row in played.operations if row.type == "ok" and row.f in signs]
-    balance: int = played.options.opening + sum(signs[row.f] * row.value["amount"] for row in confirmed)
-    return balance < 0
+def money_paid_out(played: Played) -> Iterator[CardLine]:
+    """Yield what the clients were paid, beside what the account has ever had."""
+    paid = sum(call.invoked.value["amount"] for call in played.confirmed("withdraw"))
+    deposits = [call for call in played.calls if call.invoked.f == "deposit" and call.outcome != "fail"]
+    had = played.options.opening + sum(call.invoked.value["amount"] for call in deposits)
+    yield CardLine(f"Paid out {paid} of {had}.", is_harm=paid > had)
 
 
 SPLIT_BRAIN = Pattern(
@@ -583,7 +583,9 @@ SPLIT_BRAIN = Pattern(
     challenge=Challenge(
         "Overdraw the account.",
         "Split n1 and n2 from the others. When two nodes lead, withdraw all the money on each side.",
-        is_overdrawn,
+        lambda played: any(line.is_harm for line in money_paid_out(played)),
+        moves=("split", "heal", "send"),
     ),
+    client_card=money_paid_out,
     remedies=MAJORITY_RULE,
 )

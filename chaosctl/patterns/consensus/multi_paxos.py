@@ -43,6 +43,7 @@ from chaosctl.node.pattern import (
 from chaosctl.node.role import Role
 from chaosctl.node.shapes import Countdown, Log, Value
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.consensus.paxos import (
     NO_BALLOT,
     Ballot,
@@ -494,7 +495,11 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
         return {
             "promised": Value("promised", Ballot, lambda ballot: f"ballot {ballot_text(ballot)}"),
             "accepted": Log(
-                ACCEPTED_PREFIX, Proposal, lambda it: it.command.text(), lambda it: term_of(self, it.ballot)
+                ACCEPTED_PREFIX,
+                Proposal,
+                lambda it: it.command.text(),
+                lambda it: term_of(self, it.ballot),
+                term_name=lambda it: f"ballot {ballot_text(it.ballot)}",
             ),
         }
 
@@ -628,7 +633,7 @@ class LeasedStore(ReadIndexStore):
 
 def is_turned_away(played: Played) -> bool:
     """Return whether a node has answered a client that it cannot serve it."""
-    return any(row.timer or (row.error or [""])[0] == "temporarily-unavailable" for row in played.operations)
+    return any(call.last.timer or call.error == "temporarily-unavailable" for call in played.calls)
 
 
 class MultiPaxosOptions(FlexibleQuorums, frozen=True):
@@ -679,11 +684,19 @@ MULTI_PAXOS = Pattern(
     quorum=majority,
     quorum_role="acceptor",
     serving_role="store",
-    game=("system.nodes=3", "system.options.heartbeat=50ms", "workload.options.keys=2", "workload.timeout=600ms"),
+    game=(
+        "system.nodes=3",
+        "system.options.heartbeat=50ms",
+        "workload.options.keys=2",
+        "workload.timeout=600ms",
+        "workload.rate=0",
+    ),
     challenge=Challenge(
         "Make a running node of this CP store turn a client away.",
-        "Isolate one node, and wait until its clients ask it. It cannot know whether its keys are still right.",
+        "Isolate n1, and send n2 a write. When that is confirmed, read the key at n1.",
         is_turned_away,
+        moves=("isolate", "heal", "send"),
     ),
+    client_card=confirmed_writes,
     remedies=STAY_AVAILABLE,
 )

@@ -12,13 +12,14 @@ safe whatever happens. It decides as long as a majority of the acceptors answer 
 other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
+from collections.abc import Iterator
 from typing import Any, ClassVar, Literal
 
 import msgspec
 
 from chaosctl.node import shapes
 from chaosctl.node.backoff import Backoff
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
 from chaosctl.node.pattern import (
@@ -189,6 +190,8 @@ class BallotRefused(Event, tag="refused"):
     ballot: Ballot
     promised: Ballot
     slot: int = 0
+
+    caption = "refuses ballot {ballot}, having promised {promised}"
 
 
 class ChosenSeen(Event):
@@ -542,6 +545,16 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""
 
 
+def chosen_values(played: Played) -> Iterator[CardLine]:
+    """Yield the value that each ballot has chosen. It must always be the same."""
+    values = {ballot_text(event["ballot"]): str(event["value"]) for event in played.reported("chosen_seen")}
+    choices = ", and ".join(f"{value} in ballot {ballot}" for ballot, value in values.items())
+    if len(set(values.values())) > 1:
+        yield CardLine(f"Two values are chosen: {choices}.", is_harm=True)
+    elif values:
+        yield CardLine(f"One value is chosen: {choices}.")
+
+
 PAXOS = Pattern(
     name="paxos",
     summary="Single-decree Paxos: proposers, acceptors and learners agree on one value",
@@ -577,8 +590,13 @@ PAXOS = Pattern(
     serving_role="proposer",
     game=("system.nodes=3", "workload.rate=0"),
     challenge=Challenge(
-        "Make two proposers duel, until an acceptor refuses one of them.",
+        "Make two proposers duel, until one is refused and has to try again.",
         "Stop time, send a proposal to n1 and another to n3, and let time run.",
-        lambda played: played.reported("refused"),
+        lambda played: (
+            played.reported("refused") and len({each["node"] for each in played.reported("chosen_seen")}) > 1
+        ),
+        moves=("send",),
     ),
+    client_card=chosen_values,
+    remedies={"without adopting accepted values": Remedy(["system.broken=own-value"])},
 )

@@ -22,7 +22,7 @@ from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from chaosctl.node.challenge import Challenge, Played
+from chaosctl.node.challenge import CardLine, Challenge, Played
 from chaosctl.node.event import LOG_ENTRY, Event
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
@@ -37,6 +37,7 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.shapes import Log
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.consensus.state_machine import (
     NOOP,
     AskSlot,
@@ -476,10 +477,17 @@ class RaftLogOptions(VoterOptions, frozen=True):
     """Nodes that are no members at first. They have no log, no vote and no clients until an operator adds them."""
 
 
-def is_overwritten(played: Played) -> bool:
-    """Return whether a node has had entries of two terms at one index."""
-    entries = {(each["node"], each["index"], each["term"]) for each in played.reported("appended")}
-    return len({(node, index) for node, index, _term in entries}) < len(entries)
+def last_overwriting(played: Played) -> list[CardLine]:
+    """Return a line about the last entry that a node has replaced with one of another term, if there is one."""
+    terms: dict[tuple[str, int], int] = {}
+    lines = []
+    for entry in played.reported("appended"):
+        node, index, term = entry["node"], entry["index"], entry["term"]
+        old_term = terms.get((node, index), term)
+        terms[node, index] = term
+        if old_term != term:
+            lines = [CardLine(f"Entry {index} of {node}, from term {old_term}, was overwritten in term {term}.")]
+    return lines
 
 
 RAFT = Pattern(
@@ -517,11 +525,13 @@ RAFT = Pattern(
     quorum=majority,
     quorum_role="voter",
     serving_role="store",
-    game=("system.nodes=5", "system.options.heartbeat=50ms", "workload.options.keys=2"),
+    game=("system.nodes=5", "system.options.heartbeat=50ms", "workload.options.keys=2", "workload.rate=0"),
     challenge=Challenge(
         "Get an entry into a log, and then have it overwritten.",
         "Stop time, isolate the leader, and send it a write. Heal the network when another node leads.",
-        is_overwritten,
+        last_overwriting,
+        moves=("isolate", "heal", "send"),
     ),
+    client_card=lambda played: [*last_overwriting(played), *confirmed_writes(played)],
     remedies=STAY_AVAILABLE,
 )

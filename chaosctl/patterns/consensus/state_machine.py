@@ -52,8 +52,8 @@ class Command(msgspec.Struct, frozen=True, gc=False):  # Commands are many, and 
     expected: Any = None
 
     def text(self) -> str:
-        """Return a few characters for a picture, such as "k0=7" for a write of 7 to key 0."""
-        return self.f if self.f in ("noop", "read") else f"k{self.key}={self.value}"
+        """Return a few characters for a picture, such as "key 0 = 7" for a write."""
+        return self.f if self.f in ("noop", "read") else f"key {self.key} = {self.value}"
 
 
 NOOP = Command(client="", number=0, f="noop")
@@ -282,7 +282,7 @@ class LogStore(Role[LogStoreOptions]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"keys": {f"k{key}": value for key, value in self.machine.data.items()}}
+        return {"keys": {f"key {key}": value for key, value in self.machine.data.items()}}
 
     # Clients.
 

@@ -20,6 +20,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 
 from typing import Any, ClassVar, Literal
 
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
@@ -348,7 +349,7 @@ class BullyOptions(DetectorOptions, frozen=True):
         return len(members) >= majority(total) or (is_half and self.tie_breaker in members)
 
 
-MAJORITY_RULE = {'rule = "majority"': ("system.options.rule=majority",)}
+MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.rule=majority"])}
 """The remedy for a split brain."""
 
 BULLY = Pattern(

@@ -27,7 +27,7 @@ from zlib import crc32
 import msgspec
 from msgspec import Meta
 
-from chaosctl.node.challenge import Challenge, Played
+from chaosctl.node.challenge import Challenge, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import (
@@ -45,8 +45,9 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
-from chaosctl.node.shapes import Countdown, Table
+from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
@@ -270,10 +271,11 @@ class Replica(Role["EventualOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        def text(state: State) -> object:
-            return f"{state.value}, stamp {state.stamp.time:g}" if isinstance(state, Latest) else state.read()
+        def version(state: State) -> str:
+            return f"version {state.stamp.time:g}" if isinstance(state, Latest) else ""
 
-        return {"keys": Table("key/", State, text), "next gossip": Countdown(self.gossip)}
+        keys = Table("key/", State, lambda state: state.read(), label="key", note=version)
+        return {"keys": keys, "next gossip": Countdown(self.gossip)}
 
     # Clients' requests (the paper's section 4.5).
 
@@ -530,7 +532,7 @@ class Handoff(Role["EventualOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"hints": Table("hint/", MissedUpdate, lambda missed: missed.state.read())}
+        return {"updates to hand on": Value("hint/", MissedUpdate, len)}
 
     async def on_hint(self, hint: Hint) -> None:
         """Merge the hint with earlier ones for the same replica and key.
@@ -609,18 +611,6 @@ class EventualOptions(Options, frozen=True):
     """Time until a request without enough answers fails."""
 
 
-def is_replaced_unseen(played: Played) -> bool:
-    """Return whether a replica has given up a value that no write was meant to replace."""
-    replaced = [(str(each["key"]), value) for each in played.reported("replaced") for value in each["values"]]
-    latest: dict[tuple[str, str], Any] = {}
-    for each in played.reported("stored"):
-        old = latest.get((each["node"], each["key"]))
-        if replaced and old not in (None, each["value"]) and (each["key"], old) not in replaced:
-            return True
-        latest[each["node"], each["key"]] = each["value"]
-    return False
-
-
 EVENTUAL = Pattern(
     name="eventual",
     summary="Every node answers, and replicas converge later, as in Dynamo",
@@ -645,11 +635,13 @@ EVENTUAL = Pattern(
         "workload.kind": ["key-value", "set", "counter"],
     },
     serving_role="replica",
-    game=("system.nodes=3", "workload.options.keys=2", 'expect.checks=["linearizable"]'),
+    game=("system.nodes=3", "workload.options.keys=2", "workload.rate=0", 'expect.checks=["linearizable"]'),
     challenge=Challenge(
-        "Make this AP store replace a confirmed write with one that never knew of it.",
-        "Isolate n1. Send it a write, send another write of the same key to n2, and heal the network.",
-        is_replaced_unseen,
+        "Make this AP store lose a confirmed write.",
+        "Isolate n1, and send n2 a write. When that is confirmed, write the same key at n1. Then heal the network.",
+        lambda played: any(line.is_harm for line in confirmed_writes(played)),
+        moves=("isolate", "heal", "send"),
     ),
-    remedies={"a CP store": ("system.pattern=multi-paxos",)},
+    client_card=confirmed_writes,
+    remedies={"with a CP store": Remedy(["system.pattern=multi-paxos"])},
 )

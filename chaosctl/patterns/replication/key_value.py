@@ -6,9 +6,10 @@ They follow the `lin-kv` protocol of the test tool Maelstrom. A key without a va
 
 from typing import Any
 
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.messages import Message, Request
 
-STAY_AVAILABLE = {"an AP store": ("system.pattern=eventual", 'expect.checks=["linearizable"]')}
+STAY_AVAILABLE = {"with an AP store": Remedy(["system.pattern=eventual", 'expect.checks=["linearizable"]'])}
 """The `remedies` of a CP store, whose harm is that it turns clients away."""
 
 

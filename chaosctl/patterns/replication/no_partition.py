@@ -13,6 +13,7 @@ has heard the other one since its start. So a copy that restarts alone waits: it
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, ClassVar, Literal, cast
 
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.pattern import STANDBY_WORDS, AlwaysAnswering, Pattern, Timeout
 from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
@@ -113,5 +114,5 @@ NO_PARTITION = Pattern(
     broken={"answers-first": AnswersFirst, "keeps-old-copy": KeepsOldCopy},
     tolerates=("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.suspect": ["150ms", "300ms"]},
-    remedies={"no failover without an operator": ("system.pattern=primary-backup",)},
+    remedies={"with no failover without an operator": Remedy(["system.pattern=primary-backup"])},
 )

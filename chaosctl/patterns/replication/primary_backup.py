@@ -26,6 +26,7 @@ themselves, which is wrong in a partition.
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Literal, NamedTuple
 
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
@@ -46,6 +47,7 @@ from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
@@ -175,7 +177,7 @@ class Server(Role["PrimaryBackupOptions"]):
         if self.node_id not in self.nodes[:2]:
             return {}
         return {
-            "keys": Table("key/", Entry, lambda entry: entry.value),
+            "keys": Table("key/", Entry, lambda entry: entry.value, label="key"),
             "last write": Value("key/", Entry, lambda rows: f"number {max((row.sequence for row in rows), default=0)}"),
             "backup lacks": self.last_sequence - self.copied_up_to
             if self.is_leading and self.options.mode == "asynchronous"
@@ -469,5 +471,6 @@ PRIMARY_BACKUP = Pattern(
     stepped_down_event="stepped_down",
     broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
     tolerates=CRASH_RECOVERY,
-    remedies={"synchronous replication": ("system.options.mode=synchronous",)},
+    client_card=confirmed_writes,
+    remedies={"with synchronous replication": Remedy(["system.options.mode=synchronous"])},
 )

@@ -27,6 +27,7 @@ import msgspec
 from msgspec import Meta
 
 from chaosctl.node.backoff import Backoff
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.pattern import (
@@ -44,6 +45,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.node.shapes import Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.replication.key_value import STAY_AVAILABLE, Read, ReadOk, Write, WriteOk
 
 
@@ -159,7 +161,7 @@ class Replica(Role["RegisterOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"keys": Table("key/", Copy, lambda copy: copy.value)}
+        return {"keys": Table("key/", Copy, lambda copy: copy.value, label="key")}
 
     # The coordinator.
 
@@ -320,5 +322,6 @@ QUORUM_REGISTER = Pattern(
     options=RegisterOptions,
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,
-    remedies={"quorums of a majority": ("system.options.r=0", "system.options.w=0"), **STAY_AVAILABLE},
+    client_card=confirmed_writes,
+    remedies={"with quorums of a majority": Remedy(["system.options.r=0", "system.options.w=0"]), **STAY_AVAILABLE},
 )

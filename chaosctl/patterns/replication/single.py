@@ -7,6 +7,7 @@ whatever the network does. The price: while the first node is down or isolated, 
 
 from typing import Any
 
+from chaosctl.node.challenge import Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
@@ -21,6 +22,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import MessageT, Role
 from chaosctl.node.shapes import Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 
 
@@ -45,7 +47,7 @@ class Server(Role[SingleOptions]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {} if self.must_forward() else {"keys": Table("key/")}
+        return {} if self.must_forward() else {"keys": Table("key/", label="key")}
 
     async def on_read(self, read: Read) -> None:
         """Return the value once it is on disk."""
@@ -134,5 +136,6 @@ SINGLE = Pattern(
     swarm={"workload.options.cas": [0.0, 0.2]},
     options=SingleOptions,
     broken={"answers-first": AnswersFirst, "forgets-reads": ReadsUnsynced},
-    remedies={"a replicated store": ("system.pattern=raft",)},
+    client_card=confirmed_writes,
+    remedies={"with a replicated store": Remedy(["system.pattern=raft"])},
 )

@@ -82,7 +82,7 @@ SWARM: dict[str, list[int | str]] = {
 }
 """For `Pattern.swarm`: few accounts with little money, so that transactions conflict and some are refused."""
 
-GAME = ("system.nodes=3", "system.options.accounts=2", "workload.options.audits=0")
+GAME = ("system.nodes=3", "system.options.accounts=2", "workload.options.audits=0", "workload.rate=0")
 """For `Pattern.game`: two accounts on two nodes, so that each transfer needs both."""
 
 
@@ -192,9 +192,8 @@ async def open_accounts(role: Role[AccountOptions]) -> None:
         await transaction.put("opened", value=True)
 
 
-def balances_of(role: Role[AccountOptions]) -> Table:
-    """Return the balances here, for `Role.variables`."""
-    return Table("account/", int, rows=6, total=sum(role.options.opening_balances().values()))
+BALANCES = Table("account/", int, rows=6)
+"""For `Role.variables`."""
 
 
 def effects_text(effects: Effects) -> str:

@@ -25,7 +25,7 @@ from typing import Annotated, Any, ClassVar, NamedTuple
 import msgspec
 
 from chaosctl.node.backoff import Backoff, longest_wait_s
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import Challenge, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError, Timer
 from chaosctl.node.pattern import (
@@ -45,6 +45,7 @@ from chaosctl.node.pattern import (
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
     AccountOptions,
@@ -213,7 +214,7 @@ class ResourceManager(Role["MessageTransactionOptions"]):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         return {
-            "balances": accounts.balances_of(self),
+            "balances": accounts.BALANCES,
             "local outcomes": Table("outcome/", rows=2),
             "inbox": Table("inbox/", text=lambda _is_received: "", rows=2),
             "broker timeout": Countdown(self.try_to_commit),
@@ -657,10 +658,16 @@ MESSAGE_TRANSACTION = Pattern(
     broker_role="broker",
     serving_role="resource-manager",
     game=accounts.GAME,
+    client_card=sum_of_accounts,
     challenge=Challenge(
         "Leave a half message without an outcome, so that the broker must ask for it.",
-        'Drop the next message "end". The money has then left one account, and the broker hides it from the other.',
+        'Drop the next message "end", and send n2 a transfer. The broker then hides the money from the other account.',
         lambda played: played.reported("checked"),
+        moves=("drop-next", "send"),
+        message="end",
     ),
-    remedies={"a message table, without a broker": ("system.pattern=outbox",)},
+    remedies={
+        "without the check-back": Remedy(["system.broken=no-check"]),
+        "with a message table": Remedy(["system.pattern=outbox"]),
+    },
 )

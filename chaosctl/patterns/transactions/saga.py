@@ -30,6 +30,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -235,7 +236,7 @@ class ResourceManager(Role["SagaOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"balances": accounts.balances_of(self), "last steps": Table("fence/", rows=2)}
+        return {"balances": accounts.BALANCES, "last steps": Table("fence/", rows=2)}
 
     async def on_execute(self, request: Execute) -> None:
         """Execute a step once. If it is refused, this is final, and saved too."""
@@ -392,4 +393,5 @@ SAGA = Pattern(
     database_role="resource-manager",
     serving_role="orchestrator",
     game=accounts.GAME,
+    client_card=sum_of_accounts,
 )

@@ -31,6 +31,7 @@ synced. Transactions stay atomic whatever happens. The price: while the manager 
 reserved, and participants keep their fences for ever.
 """
 
+from collections.abc import Iterator
 from contextlib import suppress
 from enum import StrEnum
 from typing import Any, Protocol
@@ -38,7 +39,7 @@ from typing import Any, Protocol
 import msgspec
 
 from chaosctl.node.backoff import Backoff
-from chaosctl.node.challenge import Challenge, Played
+from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
@@ -46,6 +47,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -390,7 +392,7 @@ class ResourceManager(Participant):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         return {
-            "balances": accounts.balances_of(self),
+            "balances": accounts.BALANCES,
             "reserved": Table("reserved/", int, lambda amount: amount or None),
             "last steps": Table("fence/", rows=2),
         }
@@ -423,11 +425,21 @@ def place_roles(nodes: list[str]) -> Placement:
     return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
 
 
-def is_given_back(played: Played) -> bool:
-    """Return whether a node has released money that it had reserved."""
-    reserved = [each for each in played.reported("prepared") if min(each["effects"].values()) < 0]
+def reservations(played: Played) -> Iterator[CardLine]:
+    """Yield where the money is, and how much of it was reserved in vain."""
+    yield from sum_of_accounts(played)
+    if amount := money_given_back(played):
+        yield CardLine(f"{amount} was reserved, and is free again.")
+
+
+def money_given_back(played: Played) -> int:
+    """Return how much money the nodes have reserved, and then released."""
     cancelled = {(each["node"], each["gid"]) for each in played.reported("aborted")}
-    return any((each["node"], each["gid"]) in cancelled for each in reserved)
+    amount = 0
+    for each in played.reported("prepared"):
+        if (each["node"], each["gid"]) in cancelled:
+            amount -= min(0, *each["effects"].values())
+    return amount
 
 
 TCC = Pattern(
@@ -478,10 +490,12 @@ TCC = Pattern(
     database_role="resource-manager",
     serving_role="transaction-manager",
     game=accounts.GAME,
+    client_card=reservations,
     challenge=Challenge(
-        "Make a node reserve money, and then give it back.",
-        "Crash n3. A transfer from a0 then reserves its amount at n2, and its other Try gets no answer.",
-        is_given_back,
+        "Let one transfer succeed. In the next, make a node reserve money, and then give it back.",
+        "After the first, crash n3 and send another from a0.",
+        lambda played: played.confirmed("transfer") and money_given_back(played),
+        moves=("crash", "restart", "send"),
     ),
-    remedies={"a message table": ("system.pattern=outbox",)},
+    remedies={"with a message table": Remedy(["system.pattern=outbox"])},
 )

@@ -37,7 +37,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.node.backoff import Backoff
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import Challenge, Played, Remedy
 from chaosctl.node.database import PreparedTransaction
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError, Timer
@@ -46,6 +46,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, GuaranteedTransfer, Order, Transfer
 from chaosctl.patterns.transactions.events import (
@@ -62,6 +63,7 @@ from chaosctl.patterns.transactions.events import (
     cause_of,
     error_code_of,
 )
+from chaosctl.support.units import NS_PER_S
 
 # Messages: the work, those of the paper, and `Inquire` for participants in doubt. Clients' are in accounts.py.
 
@@ -452,7 +454,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             return ", ".join(f"{name} → {value}" for (table, _, name), value in rows if table == "account")
 
         return {
-            "balances": accounts.balances_of(self),
+            "balances": accounts.BALANCES,
             "in doubt": Table("prepared/", PreparedTransaction, new_balances),
             "next inquiry": Countdown(self.resolve if self.database.prepared() else None),
         }
@@ -627,6 +629,16 @@ def place_roles(nodes: list[str]) -> Placement:
     return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
 
 
+def was_locked_for_a_second(played: Played) -> bool:
+    """Return whether a participant has waited so long for a decision."""
+    outcomes = [*played.reported("committed"), *played.reported("aborted")]
+    ends_ns = {(each["node"], each["gid"]): each["time"] for each in outcomes}
+    for each in played.reported("prepared"):
+        if ends_ns.get((each["node"], each["gid"]), played.now_ns) - each["time"] >= NS_PER_S:
+            return True
+    return False
+
+
 TWO_PHASE_COMMIT = Pattern(
     name="two-phase-commit",
     summary="Two-phase commit (XA) with presumed abort: a transaction manager and accounts on several nodes",
@@ -674,10 +686,16 @@ TWO_PHASE_COMMIT = Pattern(
     database_role="resource-manager",
     serving_role="transaction-manager",
     game=accounts.GAME,
+    client_card=sum_of_accounts,
     challenge=Challenge(
-        "Keep an account locked for a whole second.",
-        'Choose the transaction manager, n1, and crash it at the next message "vote". Then wait.',
-        lambda played: played.metrics.get("in-doubt-time", 0) >= 1,
+        "Let one transfer succeed. In the next, keep an account locked for a whole second.",
+        'After the first, choose n1 and crash it at the next "vote". Send another, and wait.',
+        lambda played: played.confirmed("transfer") and was_locked_for_a_second(played),
+        moves=("arm", "restart", "send"),
+        message="vote",
     ),
-    remedies={"TCC": ("system.pattern=tcc",), "a message table": ("system.pattern=outbox",)},
+    remedies={
+        "with TCC": Remedy(["system.pattern=tcc"], {"prepare": "try", "vote": "done", "commit": "confirm"}),
+        "with a message table": Remedy(["system.pattern=outbox"]),
+    },
 )

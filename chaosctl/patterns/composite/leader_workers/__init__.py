@@ -17,7 +17,9 @@ The leader and its standbys all have the role *supervisor*. The three roles are 
 arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py shows the way of a task.
 """
 
-from chaosctl.node.challenge import Challenge
+from collections.abc import Iterator
+
+from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.pattern import CRASH_RECOVERY, STANDBY_WORDS, AlwaysAnswering, Pattern, Placement, Variants, majority
 from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.composite.leader_workers.protocol import Assign, Done, LeaderWorkersOptions
@@ -29,6 +31,14 @@ def place_roles(nodes: list[str]) -> Placement:
     """Make n1 (the first leader) and n2 supervisors, the other nodes workers, and all nodes arbiters."""
     # With fewer than three nodes, none is left to be a worker, so the last node is one too.
     return {"supervisor": nodes[:2], "worker": nodes[2:] or nodes[-1:], "arbiter": nodes}
+
+
+def fate_of_tasks(played: Played) -> Iterator[CardLine]:
+    """Yield how many tasks are confirmed, and how often workers have run one again."""
+    runs = [event["task"] for event in played.reported("started") if "task" in event]
+    yield CardLine(
+        f"Tasks confirmed as done: {len(played.confirmed('task'))}. Run again: {len(runs) - len(set(runs))}."
+    )
 
 
 LEADER_WORKERS = Pattern(
@@ -74,15 +84,18 @@ LEADER_WORKERS = Pattern(
         "system.options.standby=cold",
         "system.options.switch=manual",
         "system.options.heartbeat=50ms",
+        "workload.timeout=500ms",
     ),
     challenge=Challenge(
         "Crash the leader, and get the standby to take over.",
         'Crash n1. This standby waits for an operator, so give it the command "promote".',
         lambda played: played.reported("promoted"),
+        moves=("crash", "operate"),
     ),
+    client_card=fate_of_tasks,
     remedies={
-        "a hot standby": ("system.options.standby=hot",),
-        "automatic failover": ("system.options.switch=automatic",),
-        "hot and automatic": ("system.options.standby=hot", "system.options.switch=automatic"),
+        "with a hot standby": Remedy(["system.options.standby=hot"]),
+        "with automatic failover": Remedy(["system.options.switch=automatic"]),
+        "with both": Remedy(["system.options.standby=hot", "system.options.switch=automatic"]),
     },
 )

@@ -13,7 +13,7 @@ from typing import Any
 
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.role import Role
-from chaosctl.node.shapes import Table, Value
+from chaosctl.node.shapes import Value
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.composite.leader_workers.protocol import (
     NO_FENCE,
@@ -51,7 +51,7 @@ class Worker(Role[LeaderWorkersOptions]):
         return {
             "obeys": Value("obeyed", tuple[int, str], lambda obeyed: f"{obeyed[1]}, epoch {obeyed[0]}"),
             "runs tasks": list(self.jobs) or None,
-            "keeps results": Table("held/", HeldTask, lambda _held: ""),
+            "results kept": Value("held/", HeldTask, len),
         }
 
     def is_over(self, epoch: int) -> bool:

@@ -18,8 +18,9 @@ Start with resource_manager.py, which has the three transactions and the relay. 
 directly, unless an experiment gives a node the role `broker` (broker.py).
 """
 
-from chaosctl.node.challenge import Challenge
+from chaosctl.node.challenge import Challenge, Remedy
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
+from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
 from chaosctl.patterns.transactions.outbox.broker import Broker
@@ -80,7 +81,11 @@ OUTBOX = Pattern(
     game=(*accounts.GAME, "system.nodes=2"),
     challenge=Challenge(
         "Get a message delivered twice, and see whether it pays twice.",
-        'Drop the next message "delivered". The sender then still has the row in its outbox.',
+        'Drop the next message "delivered", and send n1 a transfer. n1 then still has the row in its outbox.',
         lambda played: played.reported("absorbed"),
+        moves=("drop-next", "send"),
+        message="delivered",
     ),
+    client_card=sum_of_accounts,
+    remedies={"without the inbox": Remedy(["system.broken=no-dedup"])},
 )

@@ -86,7 +86,7 @@ class ResourceManager(Role[OutboxOptions]):
             return accounts.effects_text(message.steps[0]) + (f", try {message.tries + 1}" if message.tries else "")
 
         return {
-            "balances": accounts.balances_of(self),
+            "balances": accounts.BALANCES,
             "outbox": Table("outbox/", OutboxMessage, text),
             "parked": Table("parked/", OutboxMessage, text),
             "inbox": Table(

@@ -1,0 +1,73 @@
+"""The clients' cards of `chaosctl play` that several patterns share: one for keys, and one for accounts."""
+
+from collections.abc import Iterator
+
+from chaosctl.node.challenge import CardLine, Played, TablesByName
+
+
+def confirmed_writes(played: Played) -> Iterator[CardLine]:
+    """Yield a read that was stale, and which nodes have the newest confirmed write of each key."""
+    yield from _stale_read(played)
+    writes = [call for call in played.calls if call.invoked.f in ("write", "cas") and call.outcome != "fail"]
+    newest_by_key = {call.invoked.value[0]: call for call in played.confirmed("write")}
+    for key, newest in newest_by_key.items():
+        row, value = f"key {key}", str(newest.invoked.value[1])
+        told = f"Confirmed: {row} = {value}"
+        holders = _holders(played.tables, row, value)
+        if holders:
+            yield CardLine(f"{told}. It is on {', '.join(holders)}.")
+            continue
+
+        others = [call for call in writes if call.invoked.value[0] == key and call is not newest]
+        is_last = all(call.outcome == "ok" and call.ended_ns < newest.invoked.time for call in others)
+        if not is_last:
+            yield CardLine(f"{told}, while another write was under way.")
+        elif played.final_tables and not _holders(played.final_tables, row, value):
+            yield CardLine(f"{told}, but no node has it. It is lost.", is_harm=True)
+        else:
+            yield CardLine(f"{told}.")
+
+
+def sum_of_accounts(played: Played) -> Iterator[CardLine]:
+    """Yield where the money is: in the accounts, on its way between them, lost or created."""
+    opening = sum(played.options.opening_balances().values())
+    held = _sum_of_balances(played.tables)
+    held_in_the_end = _sum_of_balances(played.final_tables) if played.final_tables else opening
+    created = min(held, held_in_the_end) - opening
+    lost = opening - max(held, held_in_the_end)
+    if created > 0:
+        yield CardLine(f"The accounts hold {held} of {opening}: {created} came from nowhere.", is_harm=True)
+    elif lost > 0:
+        yield CardLine(f"The accounts hold {held} of {opening}: {lost} will never arrive.", is_harm=True)
+    elif held < opening:
+        yield CardLine(f"{held} in the accounts + {opening - held} on its way = {opening}.")
+    elif held > opening:
+        yield CardLine(f"{held} in the accounts - {held - opening} still to be debited = {opening}.")
+    else:
+        yield CardLine(f"The accounts hold all {opening}.")
+
+
+def _stale_read(played: Played) -> Iterator[CardLine]:
+    """Yield a line if the last read has returned a value that a confirmed write had replaced before it began."""
+    reads = played.confirmed("read")
+    if not reads or not played.final_tables:
+        return
+    key, value = reads[-1].result
+    writes = [call for call in played.confirmed("write") if call.invoked.value[0] == key]
+    written_ns = {None: 0} | {call.invoked.value[1]: call.ended_ns for call in writes}
+    if value not in written_ns:
+        return
+    for write in reversed(writes):
+        if written_ns[value] < write.invoked.time and write.ended_ns < reads[-1].invoked.time:
+            yield CardLine(
+                f"The read at {reads[-1].node} has missed key {key} = {write.invoked.value[1]}.", is_harm=True
+            )
+            return
+
+
+def _holders(tables: TablesByName, row: str, value: str) -> list[str]:
+    return sorted(node for node, rows in tables.get("keys", {}).items() if rows.get(row) == value)
+
+
+def _sum_of_balances(tables: TablesByName) -> int:
+    return sum(sum(map(int, rows.values())) for rows in tables.get("balances", {}).values())

@@ -1,0 +1,46 @@
+"""Plays a simulated game without a server."""
+
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+
+from chaosctl.play.engine import Control
+from chaosctl.play.game import Game
+from chaosctl.play.results import client_card
+from chaosctl.play.simulated import Simulated
+from chaosctl.support.units import NS_PER_MS
+from tests.play.player import wait_for
+
+
+@contextmanager
+def simulating(experiment, *overrides):
+    engine = Simulated(Game(experiment, overrides, on_processes=False), Path("results"))
+    engine.is_paused = True
+    thread = threading.Thread(target=engine.play)
+    thread.start()
+    try:
+        yield engine
+    finally:
+        engine.end()
+        thread.join()
+
+
+def go_to(engine, time_ms):
+    engine.now_ns = time_ms * NS_PER_MS
+    wait_for(lambda: engine.advance() or not engine.waits_for)
+
+
+def wait_for_verdict(engine):
+    return wait_for(lambda: engine.forecast and engine.forecast.time_ns == engine.now_ns and engine.forecast.verdict)
+
+
+def card_of(engine):
+    return client_card(engine.view(), engine.now_ns)
+
+
+def try_remedy(engine, remedy):
+    """Return both results by their label."""
+    wait_for_verdict(engine)
+    engine.control(Control("cure", name=remedy))
+    wait_for(lambda: engine.comparison and not engine.waits_for)
+    return {label: results for label, *results in engine.comparison.rows}

@@ -1,0 +1,53 @@
+"""Each hint meets its challenge whenever it is played, and the clients' card agrees with the verdict."""
+
+import pytest
+
+from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.play.engine import Control
+from chaosctl.play.game import Command
+from chaosctl.support.units import NS_PER_MS
+from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
+from tests.play.hints import HINTS
+
+
+def play(engine, steps):
+    leaders = [row.node for row in engine.rows.events if row.event == "became_leader"]
+    for step in steps:
+        if isinstance(step, int):
+            go_to(engine, engine.now_ns // NS_PER_MS + step)
+        else:
+            nodes = leaders[-1:] if step.nodes == ["leader"] else step.nodes
+            engine.move(Command(step.action, nodes, step.name, step.value))
+
+
+def shows_harm_to_data(engine):
+    return any(line.is_harm and "Not served" not in line.text for line in card_of(engine).lines)
+
+
+def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
+    for name in PATTERNS:
+        if challenge := load_pattern(name).challenge:
+            assert {step.action for step in HINTS[name].steps if isinstance(step, Command)} <= set(challenge.moves)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("start_ms", [1000, pytest.param(3337, marks=pytest.mark.conformance)])
+@pytest.mark.parametrize("pattern", HINTS)
+def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
+    hint = HINTS[pattern]
+    with simulating(pattern) as engine:
+        go_to(engine, start_ms)
+        assert not card_of(engine).is_met
+        play(engine, hint.steps)
+        assert wait_for_verdict(engine) == hint.verdict, engine.forecast.why
+        as_played = card_of(engine)
+        assert as_played.is_met
+        assert shows_harm_to_data(engine) == (hint.verdict == "fail")
+
+        assert engine.remedies == list(hint.remedies)
+        for remedy, verdict in hint.remedies.items():
+            try_remedy(engine, remedy)
+            assert engine.view().forecast.verdict == verdict, engine.view().forecast.why
+            assert shows_harm_to_data(engine) == (verdict == "fail")
+            engine.control(Control("cure"))
+            assert card_of(engine) == as_played
