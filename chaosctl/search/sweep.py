@@ -35,6 +35,7 @@ from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.system_text import system_with_options
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.pattern import Tolerated
 from chaosctl.runner.recording.run_folder import source_digest
@@ -202,7 +203,13 @@ class Sweep:
 
     def unknown_reasons(self) -> list[str]:
         """Return the reasons why the sweep cannot pass even if no seed failed."""
-        noun = "run" if self.is_series else "single fault" if self.options.count == 0 else "seed"
+        if self.is_series:
+            noun = "run"
+        elif self.options.count == 0:
+            noun = "single fault"
+        else:
+            noun = "seed"
+
         if suspected := self.suspected_seeds:
             share = f"{len(suspected):,} of {len(self.results):,} {'runs' if self.options.swarm else 'seeds'}"
             return [f"{share} may have found a bug, first seed {min(suspected)}"]
@@ -212,11 +219,16 @@ class Sweep:
             return [f"No {noun} finished{limit}"]
 
         unknown = sum(result.verdict == "unknown" for result in self.deciding_results)
-        allowed = 0 if self.is_series else MAX_UNKNOWN_SHARE_OF_SWARM if self.options.swarm else MAX_UNKNOWN_SHARE
+        allowed = self._allowed_unknown_share()
         if unknown <= allowed * total or self.experiment.expect.verdict == "unknown":
             return []
         rule = f"more than the allowed {allowed:.0%}" if allowed else "also when repeated"
         return [f"{unknown:,} of {total:,} {noun}s are unknown, {rule}"]
+
+    def _allowed_unknown_share(self) -> float:
+        if self.is_series:
+            return 0  # Each unknown run has already had a second attempt.
+        return MAX_UNKNOWN_SHARE_OF_SWARM if self.options.swarm else MAX_UNKNOWN_SHARE
 
     def never_occurred(self) -> dict[str, list[str]]:
         """Return the messages, events and points that no seed of a swarm has reached."""
@@ -259,7 +271,8 @@ class SeedsLog:
 
     def __init__(self, results: Path, experiment: Experiment, options: SweepOptions) -> None:
         self._path = safe_join(results, safe_name(experiment.name), options.command, SEEDS_FILE)
-        inputs = [source_digest(), options.swarm and fixed_keys_of(experiment), dump(experiment)]
+        fixed_keys = fixed_keys_of(experiment) if options.swarm else None
+        inputs = [source_digest(), fixed_keys, dump(experiment)]
         self._digest = sha256(msgspec.json.encode(inputs)).hexdigest()[:16]
         self.earlier_results = self._intact_results()
 
@@ -434,7 +447,21 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
     """Return the document that `sweep` and `explore` print as JSON. `failure_folders` comes from `keep_failures`."""
     state.experiment.code.activate()  # Load the user's Python files: they define the units of the user's own metrics.
     code = state.exit_code
-    new_seeds = len(state.results) - state.resumed_count
+
+    runs_by_kind, faults_by_kind = Counter[str](), Counter[str]()
+    untried_single_faults = state.single_fault_count
+    for result in state.results:
+        faults_by_kind.update(result.faults)
+        if state.options.swarm:
+            runs_by_kind[_kind_of_run(result)] += 1
+        if result.schedule:
+            untried_single_faults -= 1
+
+    seeds_per_s = simulated_s_per_s = None
+    if state.wall_s:
+        seeds_per_s = (len(state.results) - state.resumed_count) / state.wall_s
+        simulated_s_per_s = state.simulated_s / state.wall_s
+
     return {
         "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
@@ -448,8 +475,8 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "swarm": state.options.swarm,
         "choices": state.experiment.swarm | {key: list(values) for key, values in state.offers.items()},
         "seeds": len(state.results) + len(state.job_failures),
-        "runs": dict(Counter(_kind_of_run(result) for result in state.results if state.options.swarm)),
-        "untried_single_faults": state.single_fault_count - sum(bool(result.schedule) for result in state.results),
+        "runs": dict(runs_by_kind),
+        "untried_single_faults": untried_single_faults,
         "notes": state.notes,
         "earlier": state.resumed_count,
         "passed": len(state.with_verdict("pass")),
@@ -461,7 +488,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
         "died": {str(seed): why for seed, why in sorted(state.job_failures.items())},
-        "faults": dict(sum((Counter(result.faults) for result in state.results), Counter[str]()).most_common()),
+        "faults": dict(faults_by_kind.most_common()),
         "leader_changes": sum(result.leader_changes for result in state.results),
         "never_occurred": state.never_occurred(),
         "not_tolerated": _not_tolerated(state),
@@ -471,15 +498,17 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "client_kind": state.experiment.client_kind,
         "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.shown_metrics],
         "wall_s": state.wall_s,
-        "seeds_per_s": new_seeds / state.wall_s if state.wall_s else None,
-        "simulated_s_per_s": state.simulated_s / state.wall_s if state.wall_s else None,
+        "seeds_per_s": seeds_per_s,
+        "simulated_s_per_s": simulated_s_per_s,
     }
 
 
 def _system_text(state: Sweep) -> str:
     """Name the system, without its number of nodes if the seeds choose that."""
-    text = state.experiment.system.text()
-    return text.rpartition(", ")[0] if _is_chosen("system.nodes", state) else text
+    system = state.experiment.system
+    if _is_chosen("system.nodes", state):
+        return system_with_options(system.subject, system.broken_variant, system.shown_options())
+    return system.text()
 
 
 def _is_chosen(key: str, state: Sweep) -> bool:
@@ -488,8 +517,9 @@ def _is_chosen(key: str, state: Sweep) -> bool:
 
 def _not_tolerated(state: Sweep) -> list[str]:
     subject = subject_of(state.experiment)
-    follows_claims = state.options.swarm and subject.default_runtime == "simulation"
-    return [name for name in get_args(Tolerated) if follows_claims and name not in subject.tolerates]
+    if not state.options.swarm or subject.default_runtime != "simulation":
+        return []  # Only a simulated swarm chooses its faults by what the pattern claims to tolerate.
+    return [name for name in get_args(Tolerated) if name not in subject.tolerates]
 
 
 def _kind_of_run(result: SeedResult) -> str:
@@ -530,13 +560,24 @@ def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
 
 def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
     """Return the quantiles of one value, and of its `upper_bounds`. `at_least` names those that are lower bounds."""
-    results = [result for result in results if name in result.metrics]
-    measured = _quantiles(result.metrics[name] for result in results)
-    at_most = _quantiles(math.inf if name in result.lower_bounds else result.metrics[name] for result in results)
+    values, highest_possible, upper_bounds = [], [], []
+    for result in results:
+        if name not in result.metrics:
+            continue
+        value = result.metrics[name]
+        values.append(value)
+        highest_possible.append(math.inf if name in result.lower_bounds else value)
+        if name in result.upper_bounds:
+            upper_bounds.append(result.upper_bounds[name])
+
+    measured, at_most = _quantiles(values), _quantiles(highest_possible)
+    distribution: dict[str, Any] = {"seeds": len(values), **measured}
     lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
-    upper_bounds = [result.upper_bounds[name] for result in results if name in result.upper_bounds]
-    bounds = {"at_least": lower_bounds, "upper_bounds": upper_bounds and _quantiles(upper_bounds)}
-    return {"seeds": len(results), **measured, **{key: value for key, value in bounds.items() if value}}
+    if lower_bounds:
+        distribution["at_least"] = lower_bounds
+    if upper_bounds:
+        distribution["upper_bounds"] = _quantiles(upper_bounds)
+    return distribution
 
 
 def _quantiles(values: Iterable[float]) -> dict[str, float]:

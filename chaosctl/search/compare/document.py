@@ -10,6 +10,7 @@ metrics, some always differ by chance.
 """
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -60,7 +61,10 @@ def as_range_document(search: RangeSearch, named_metrics: Sequence[str] = ()) ->
     values = []
     for number in sorted(search.tried):
         column = search.tried[number]
-        index, rejection = (columns.index(column), "") if isinstance(column, Column) else (None, _reason(column))
+        if isinstance(column, Column):
+            index, rejection = columns.index(column), ""
+        else:
+            index, rejection = None, _reason(column)
         text, outcome = search.values.text(number), search.outcome(number)
         values.append(TriedValue(text=text, number=number, outcome=outcome, column=index, rejection=rejection))
     passing = [list(row) for outcome, row in groupby(values, itemgetter("outcome")) if outcome == "pass"]
@@ -138,7 +142,14 @@ def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
     for verdict in ("pass", "fail", "unknown", RUN_ERROR_VERDICT):
         if results := sweep.with_verdict(verdict):
             results_by_verdict[verdict] = results
-    violated = dict.fromkeys(check for result in sweep.results for check in result.violated)
+    seeds_by_violation = Counter[str]()
+    for result in sweep.results:
+        for name in dict.fromkeys(result.violated):  # A run may miss several thresholds on the same metric.
+            seeds_by_violation[name] += 1
+    checked: set[str] = set()
+    for column_result in column.results.values():
+        checked.update(column_result.checked)
+
     timeouts = timeouts_of(column.experiment)
     return {
         "label": list(column.label),
@@ -153,8 +164,8 @@ def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
         "deadline": column.experiment.workload.timeout,
         "exit_code": int(sweep.exit_code),
         "verdicts": {verdict: len(results) for verdict, results in results_by_verdict.items()},
-        "violated": {check: sum(check in result.violated for result in sweep.results) for check in violated},
-        "checked": sorted({check for result in column.results.values() for check in result.checked}),
+        "violated": dict(seeds_by_violation),
+        "checked": sorted(checked),
         "disturbed": sum(result.is_disturbed for result in column.results.values()),
         "over_time": list(mean_series(_timelines(column), window_ns)),
         "why": {
@@ -180,7 +191,7 @@ def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThre
         missed.append(sum(position in result.missed_thresholds for result in column.results.values()))
 
     definition = load(threshold.metric)
-    region = threshold.region and REGION_PREFIX + threshold.region
+    region = REGION_PREFIX + threshold.region if threshold.region else ""
     return {
         "metric": threshold.metric,
         "phase": threshold.phase,

@@ -5,8 +5,9 @@ so that reports can draw them over one axis.
 """
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from statistics import fmean
 
 import msgspec
@@ -53,6 +54,10 @@ class Timeline(msgspec.Struct):
             timeline.anomalies["lost writes"] = [write.time_ns for write in lost_writes(recording).writes]
         return timeline
 
+    def has_fault(self, kind: str, span: Span) -> bool:
+        """Return whether a fault of this kind was active at some time within the span."""
+        return any(_overlap(span, fault) for fault in self.faults.get(kind, ()))
+
 
 def window_length_ns(end_ns: int) -> int:
     """Return a round length, because faults begin at round times, and an outage must not seem to precede its fault."""
@@ -65,22 +70,50 @@ def mean_series(runs: Sequence[Timeline], length_ns: int) -> Iterator[Series]:
     end_ns = max((run.end_ns for run in runs), default=0)
     spans = [(start_ns, start_ns + length_ns) for start_ns in range(0, end_ns, length_ns)]
 
-    for kind in dict.fromkeys(kind for run in runs for kind in run.faults):
-        active = [[any(_overlap(span, fault) for fault in run.faults.get(kind, ())) for run in runs] for span in spans]
-        yield Series(kind="fault", name=kind, values=[_mean(by_run) for by_run in active])
+    yield from _fault_series(runs, spans)
+    yield from _availability_series(runs, spans)
+    yield from _anomaly_series(runs, end_ns, length_ns)
 
-    for side in sorted({side for run in runs for side in run.availability}):
-        windows = [window for run in runs for window in run.availability.get(side, ())]
-        shares = [((window.start_ns, window.end_ns), window.share) for window in windows if window.share is not None]
-        if shares:
-            means = [_mean([share for time, share in shares if _overlap(span, time)]) for span in spans]
-            name = side_label(side, has_quorum=runs[0].has_quorum) if side else "availability"
-            yield Series(kind="availability", name=name, values=means)
 
-    for name in sorted({name for run in runs for name, times_ns in run.anomalies.items() if times_ns}, reverse=True):
-        times_ns = [time_ns for run in runs for time_ns in run.anomalies.get(name, ())]
-        counts = Counter(min(time_ns, end_ns - 1) // length_ns for time_ns in times_ns)
-        yield Series(kind="anomaly", name=name, values=[counts[number] / len(runs) for number in range(len(spans))])
+def _fault_series(runs: Sequence[Timeline], spans: Sequence[Span]) -> Iterator[Series]:
+    """Yield for each kind of fault the share of the runs in which it was active."""
+    kinds = dict.fromkeys(chain.from_iterable(run.faults for run in runs))
+    for kind in kinds:
+        shares = []
+        for span in spans:
+            shares.append(_mean([run.has_fault(kind, span) for run in runs]))
+        yield Series(kind="fault", name=kind, values=shares)
+
+
+def _availability_series(runs: Sequence[Timeline], spans: Sequence[Span]) -> Iterator[Series]:
+    """Yield the mean availability for all clients, and then for each side of a partition."""
+    shares_by_side: dict[str, list[tuple[Span, float]]] = defaultdict(list)
+    for run in runs:
+        for side, windows in run.availability.items():
+            for window in windows:
+                if window.share is not None:
+                    shares_by_side[side].append(((window.start_ns, window.end_ns), window.share))
+
+    for side, shares in sorted(shares_by_side.items()):
+        means = []
+        for span in spans:  # A shorter run may have shorter windows, so several of them can fall into one span.
+            means.append(_mean([share for time, share in shares if _overlap(span, time)]))
+        name = side_label(side, has_quorum=runs[0].has_quorum) if side else "availability"
+        yield Series(kind="availability", name=name, values=means)
+
+
+def _anomaly_series(runs: Sequence[Timeline], end_ns: int, length_ns: int) -> Iterator[Series]:
+    """Yield the mean number of stale reads in each window, and then that of lost writes."""
+    counts_by_name: dict[str, Counter[int]] = defaultdict(Counter)
+    for run in runs:
+        for name, times_ns in run.anomalies.items():
+            for time_ns in times_ns:
+                window = min(time_ns, end_ns - 1) // length_ns  # The last window also gets what came after the end.
+                counts_by_name[name][window] += 1
+
+    windows = range(math.ceil(end_ns / length_ns))
+    for name, counts in sorted(counts_by_name.items(), reverse=True):
+        yield Series(kind="anomaly", name=name, values=[counts[window] / len(runs) for window in windows])
 
 
 def _overlap(one: Span, other: Span) -> bool:

@@ -33,7 +33,7 @@ from chaosctl.search.shrink.reduction import Reduction, ValueChange
 from chaosctl.search.shrink.single_faults import with_single_faults
 from chaosctl.search.shrink.single_messages import has_random_messages, record, scripted_proposals, without_chance
 from chaosctl.support.errors import BadInput, RunError
-from chaosctl.support.text import safe_name
+from chaosctl.support.text import as_sentence, safe_name
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
@@ -99,9 +99,8 @@ def write_file(result: ShrinkResult, results_folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
     checks = ", ".join(sorted(result.violated))
-    why = result.why.removesuffix(".")
     found = "shrink, which stopped early: an" if result.is_cut_short else "shrink: the smallest"
-    description = f"Found by {found} experiment that still fails {checks}. {why}."
+    description = f"Found by {found} experiment that still fails {checks}. {as_sentence(result.why)}"
     write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path
 

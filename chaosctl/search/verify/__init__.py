@@ -44,6 +44,7 @@ from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
 from chaosctl.search.verify.seeds import Seeds
 from chaosctl.search.verify.walks import random_run
 from chaosctl.support import garbage_collector
+from chaosctl.support.text import as_sentence
 
 TURNS_PER_ROUND = 5
 """What one exhaustive search gets at a time. A worker that has finished its seeds is idle until the round ends."""
@@ -166,7 +167,7 @@ class Verification:
             self.wall_s = time.monotonic() - started
 
     def _give_up(self, why: str) -> None:
-        self.doubt = f"{why.removesuffix('.')}."
+        self.doubt = as_sentence(why)
         self._exhaustive_work.clear()
 
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import cast
+from typing import NamedTuple, cast
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing, timing_of
@@ -12,7 +12,7 @@ from chaosctl.analysis.history.files.search_documents import FinishedBounds, Ver
 from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.toml.dump import as_written, dump_tables
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.sweep import as_document, keep_failures
 from chaosctl.search.verify import Finished, Verification
 from chaosctl.search.verify.counterexample import JudgedRun, gap_in, write_run
@@ -25,18 +25,46 @@ WHY_LEFT_OUT = {Timing.TRUE_TIMES: "needs true times", Timing.END_OF_RUN: "needs
 
 WHY_IN_PART = "needs final reads to find what was lost, so only the other reads were compared"
 
+WHY_NOT_REPEATED = (
+    "A violation did not happen again with the same steps, so the pattern is not deterministic. "
+    "To find the cause, simulate it, and use `chaosctl replay` on that run."
+)
+
+
+class _Conclusion(NamedTuple):
+    """A verdict with what supports it."""
+
+    verdict: Verdict
+    why: str
+    exit_code: ExitCode
+    violation: Violation | None = None
+    table: str = ""
+    """For an unknown verdict, the `[verify]` table that would give a pass."""
+
+    @classmethod
+    def unknown(cls, why: str, expected: Verdict, violation: Violation | None = None, table: str = "") -> "_Conclusion":
+        return cls(Verdict.UNKNOWN, why, exit_code_for(Verdict.UNKNOWN, expected), violation, table)
+
+    def with_failed_seed(self, seed: SeedResult) -> "_Conclusion":
+        """Return the conclusion if a seed of the swarm has failed as well.
+
+        The few steps of a counterexample are easier to read, so they stay unless only the seed is as expected.
+        """
+        is_only_seed_expected = seed.as_expected and self.exit_code is not ExitCode.PASSED
+        if self.verdict is Verdict.FAIL and not is_only_seed_expected:
+            return self
+        why = f"Seed {seed.seed} of the swarm violates {', '.join(seed.violated)}."
+        exit_code = ExitCode.PASSED if seed.as_expected else ExitCode.REGRESSED
+        return _Conclusion(Verdict.FAIL, why, exit_code, self.violation)
+
 
 def conclude(search: Verification, results: Path) -> VerifyDocument:
     """Return the result of a search that has ended, and write its failed runs below `results`."""
     scope = search.scope
     experiment = scope.plan.experiment
     expected = Verdict(experiment.expect.verdict)
-    finished = [] if search.doubt else sorted(search.finished.values())
-    # Large bounds within which no check compared anything would only flatter the others.
-    finished = [each for each in finished if each.compared & scope.own_checks] or finished
-    compared = [name for name in search.judge.checks if any(name in each.compared for each in finished)]
-    # A check may read the message log in only some runs. The exhaustive search has not judged those.
-    compared = [name for name in compared if name not in search.judge.message_readers]
+    finished = _reported_bounds(search)
+    compared = _compared_checks(search, finished)
 
     found, swarm, seed = search.counterexample, None, None
     if search.seeds:
@@ -46,63 +74,110 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     if seed and found and why_not_blamed(scope, found):
         found = None  # It proves no bug, and would read as if it explained the seed.
 
-    violation, passing = None, None
     if found is None:
-        doubt = _why_seeds_are_in_doubt(search) or _why_search_is_in_doubt(search)
-        passing = None if doubt or seed else _best_passing_bounds(scope, finished, compared)
-        why_unknown = doubt or _why_no_pass(search, passing, compared)
-        verdict, why = Verdict.PASS, "No violation within these bounds."
-        if passing and (left_out := _left_out(scope, passing)):
-            why += f" But they allow {' and '.join(left_out)}."
-        exit_code = exit_code_for(verdict, expected)
+        conclusion = _without_counterexample(search, finished, compared, expected)
+        invariants = [name for name in compared if name in scope.pattern.invariants_by_name]
     else:
-        folder, run_verdict = write_run(scope, found.seed, found.steps, results)
-        verdict, why, exit_code = Verdict.FAIL, run_verdict.why, ExitCode(run_verdict.exit_code)
-        if lost := gap_in(scope, found):  # Its steps alone would look as if the order had been ignored.
-            why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
-        violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
-        if scope.info.nodes_with_variables:
-            violation["changes"] = changes_by_step(scope, found.seed, found.steps)
-        why_unknown = why_not_blamed(scope, found)
-        if run_verdict.verdict is not Verdict.FAIL:
-            why_unknown = (
-                "A violation did not happen again with the same steps, so the pattern is not deterministic. "
-                "To find the cause, simulate it, and use `chaosctl replay` on that run."
-            )
-    if why_unknown:
-        verdict, why, exit_code = Verdict.UNKNOWN, why_unknown, exit_code_for(Verdict.UNKNOWN, expected)
-    # The few steps of a counterexample are easier to read than a seed, unless only the seed is what the file expects.
-    if seed and (verdict is not Verdict.FAIL or (seed.as_expected and exit_code is not ExitCode.PASSED)):
-        verdict, why = Verdict.FAIL, f"Seed {seed.seed} of the swarm violates {', '.join(seed.violated)}."
-        exit_code = ExitCode.PASSED if seed.as_expected else ExitCode.REGRESSED
+        conclusion = _record_counterexample(scope, found, results, expected)
+        invariants = []
+    if seed:
+        conclusion = conclusion.with_failed_seed(seed)
 
     return VerifyDocument(
         schema=SCHEMA_VERSION,
         experiment=experiment.name,
         system=experiment.system.text(),
-        verdict=verdict.value,
-        why=why,
+        verdict=conclusion.verdict.value,
+        why=conclusion.why,
         expected=expected.value,
-        as_expected=exit_code is ExitCode.PASSED,
-        exit_code=int(ExitCode.INTERRUPTED if search.is_interrupted else exit_code),
+        as_expected=conclusion.exit_code is ExitCode.PASSED,
+        exit_code=int(ExitCode.INTERRUPTED if search.is_interrupted else conclusion.exit_code),
         is_interrupted=search.is_interrupted,
         is_memory_full=search.is_memory_full,
-        counterexample=violation,
+        counterexample=conclusion.violation,
         finished=[_as_row(each) for each in finished],
-        table=_as_table(scope, passing) if passing and why_unknown else "",
+        table=conclusion.table,
         script=[_request_text(request) for request in scope.requests.values()],
         states=search.state_count,
         swarm=swarm,
         compared=[name for name in compared if name not in scope.pattern.invariants_by_name],
-        invariants=[name for name in compared if name in scope.pattern.invariants_by_name and not found],
-        undecided={
-            name: WHY_IN_PART if name in compared else _why_undecided(search, name)
-            for name in scope.plan.subject.check_names
-            if (name not in compared or _compares_final_reads(search, name)) and not (found and name in found.violated)
-        },
+        invariants=invariants,
+        undecided=_undecided_checks(search, compared, found),
         held_fixed=list(_held_fixed(search)),
         wall_s=search.wall_s,
     )
+
+
+def _reported_bounds(search: Verification) -> list[Finished]:
+    """Return the finished bounds that a reader can rely on."""
+    if search.doubt:
+        return []
+    finished = sorted(search.finished.values())
+    # Large bounds within which no check compared anything would only flatter the others.
+    meaningful = [each for each in finished if each.compared & search.scope.own_checks]
+    return meaningful or finished
+
+
+def _compared_checks(search: Verification, finished: list[Finished]) -> list[str]:
+    """Return the checks that had something to compare within these bounds."""
+    compared = []
+    for name in search.judge.checks:
+        if name in search.judge.message_readers:
+            continue  # It may read the message log in only some runs. The exhaustive search has not judged those.
+        if any(name in each.compared for each in finished):
+            compared.append(name)
+    return compared
+
+
+def _without_counterexample(
+    search: Verification, finished: list[Finished], compared: list[str], expected: Verdict
+) -> _Conclusion:
+    """Return a pass, or why it is not enough that the search has found nothing."""
+    scope = search.scope
+    doubt = _why_seeds_are_in_doubt(search) or _why_search_is_in_doubt(search)
+    if doubt:
+        return _Conclusion.unknown(doubt, expected)
+
+    passing = _best_passing_bounds(scope, finished, compared)
+    if why := _why_no_pass(search, passing, compared):
+        table = _as_table(scope, passing) if passing else ""
+        return _Conclusion.unknown(why, expected, table=table)
+
+    assert passing is not None, "a pass has bounds"
+    why = "No violation within these bounds."
+    if left_out := _left_out(scope, passing):
+        why += f" But they allow {' and '.join(left_out)}."
+    return _Conclusion(Verdict.PASS, why, exit_code_for(Verdict.PASS, expected))
+
+
+def _record_counterexample(scope: Scope, found: JudgedRun, results: Path, expected: Verdict) -> _Conclusion:
+    """Repeat a counterexample into a folder below `results`, and return what it proves."""
+    folder, run_verdict = write_run(scope, found.seed, found.steps, results)
+    why = run_verdict.why
+    if lost := gap_in(scope, found):  # Its steps alone would look as if the order had been ignored.
+        why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
+    violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
+    if scope.info.nodes_with_variables:
+        violation["changes"] = changes_by_step(scope, found.seed, found.steps)
+
+    if run_verdict.verdict is not Verdict.FAIL:
+        return _Conclusion.unknown(WHY_NOT_REPEATED, expected, violation)
+    if doubt := why_not_blamed(scope, found):
+        return _Conclusion.unknown(doubt, expected, violation)
+    return _Conclusion(Verdict.FAIL, why, ExitCode(run_verdict.exit_code), violation)
+
+
+def _undecided_checks(search: Verification, compared: list[str], found: JudgedRun | None) -> dict[str, str]:
+    """Return the checks that the search has judged only in part, or not at all, each with the reason."""
+    undecided = {}
+    for name in search.scope.plan.subject.check_names:
+        if found and name in found.violated:
+            continue
+        if name not in compared:
+            undecided[name] = _why_undecided(search, name)
+        elif _compares_final_reads(search, name):
+            undecided[name] = WHY_IN_PART
+    return undecided
 
 
 def _as_row(finished: Finished) -> FinishedBounds:
@@ -127,8 +202,12 @@ def _best_passing_bounds(scope: Scope, finished: list[Finished], compared: list[
 
 def _left_out(scope: Scope, finished: Finished) -> list[str]:
     """Return which of the two usual causes of bugs these bounds do not allow."""
-    left_out = [] if finished.bounds.crashes else ["no crash"]
-    return left_out if scope.has_conflict(finished.operations) else [*left_out, "no two writes that conflict"]
+    left_out = []
+    if not finished.bounds.crashes:
+        left_out.append("no crash")
+    if not scope.has_conflict(finished.operations):
+        left_out.append("no two writes that conflict")
+    return left_out
 
 
 def _why_seeds_are_in_doubt(search: Verification) -> str:
@@ -145,11 +224,16 @@ def _why_seeds_are_in_doubt(search: Verification) -> str:
 
 def _why_search_is_in_doubt(search: Verification) -> str:
     """Return why the exhaustive search cannot say that its states had no bug, or ""."""
-    doubt = search.doubt or next((f"{name}: {why}" for name, why in search.judge.misfits.items()), "")
-    if not doubt and (suspected := ", ".join(sorted(search.suspected))):
+    if search.doubt:
+        return search.doubt
+    if search.judge.misfits:
+        name, why = next(iter(search.judge.misfits.items()))
+        return f"{name}: {why}"
+    if search.suspected:
+        suspected = ", ".join(sorted(search.suspected))
         cause = _what_ended(search)
         return f"The search found a run that seems to violate {suspected}, but ended before it could repeat it. {cause}"
-    return doubt
+    return ""
 
 
 def _why_no_pass(search: Verification, passing: Finished | None, compared: list[str]) -> str:
@@ -174,17 +258,23 @@ def _why_no_pass(search: Verification, passing: Finished | None, compared: list[
         return ""
     else:
         why = "That is no pass, because the file names no bounds, and a longer search may still find a bug."
-    if search.finished and (left_out := _left_out(scope, passing or max(search.finished.values()))):
-        why += f" The best bounds that it has finished allow {' and '.join(left_out)}."
+    if search.finished:
+        best = passing or max(search.finished.values())
+        if left_out := _left_out(scope, best):
+            why += f" The best bounds that it has finished allow {' and '.join(left_out)}."
 
-    counts = {"state": search.state_count} | ({"seed": len(search.seeds.sweep.results)} if search.seeds else {})
+    counts = {"state": search.state_count}
+    if search.seeds:
+        counts["seed"] = len(search.seeds.sweep.results)
     work = " and ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
     return f"No bug was found in {work}. {why}"
 
 
 def _what_ended(search: Verification) -> str:
+    if search.is_interrupted:
+        return "It was interrupted."
     limit = "--memory" if search.is_memory_full else "--time"
-    return "It was interrupted." if search.is_interrupted else f"Raise {limit}, or use fewer nodes or operations."
+    return f"Raise {limit}, or use fewer nodes or operations."
 
 
 def why_not_blamed(scope: Scope, found: JudgedRun) -> str:

@@ -98,9 +98,9 @@ class SearchWithInvariants(ExhaustiveSearch):
         return silent, ends_by_effect
 
     def _passing_views(self, state: State, node: int, silent: _Links) -> Work[dict[View, tuple[Candidate, Transition]]]:
-        """Return the views within the transitions that a node can take next, each with one way to it."""
+        """Return the views within the transitions that a node can take next, each with one that shows it."""
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
-        ways: dict[View, tuple[Candidate, Transition]] = {}
+        views: dict[View, tuple[Candidate, Transition]] = {}
         for candidate in silent:
             before, _, debt = candidate
             for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
@@ -109,8 +109,8 @@ class SearchWithInvariants(ExhaustiveSearch):
                     end, _ = self._take(candidate, transition)
                     if end is not None and _fits(end[2], state.budget):
                         for variables in values:
-                            ways.setdefault((variables, end[2]), (candidate, transition))
-        return ways
+                            views.setdefault((variables, end[2]), (candidate, transition))
+        return views
 
     def _find(self, views: tuple[_Views, ...], budget: Cost) -> Work[dict[frozenset[str], Choice]]:
         """Return each set of invariants that these views can break together, with the first choice that does."""
