@@ -125,43 +125,44 @@ def compare(
     if as_json + as_markdown + as_csv > 1:
         raise BadInput("choose one of --json, --markdown and --csv.")
     metrics = metrics or []
+    commands = commands or []
+    vary = vary or []
+    overrides = overrides or []
+    broken_variants = broken.split(",") if broken else []
     resolve_all(_require_known_metric, metrics)
-    has_other_columns = len(experiments) > 1 or broken or vary
-    if commands and (len(commands) == 1 or has_other_columns):
+    has_several_systems = len(experiments) + len(broken_variants) > 1
+    if commands and (len(commands) == 1 or has_several_systems or vary):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
-    values = _only_range(vary or [], has_other_columns=len(experiments) > 1 or bool(broken))
+    values = _only_range(vary, has_other_columns=has_several_systems)
     if values:
         specs = [spec_of(experiments[0], values, number) for number in values.first_values()]
     else:
-        specs = list_columns(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
+        specs = list_columns(experiments, broken_variants, vary, commands, systems)
 
-    is_simulated = all(_can_simulate(spec, overrides or []) for spec in specs) if simulate is None else simulate
-    if dask is not None and not is_simulated:
-        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
-    runtime = "simulation" if is_simulated else "processes"
+    runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
     comparison = Comparison([], seed_range, runtime)
 
     if values:
-        search = RangeSearch(values, comparison, partial(_load_value, experiments[0], values, overrides or [], runtime))
+        search = RangeSearch(values, comparison, partial(_load_value, experiments[0], values, overrides, runtime))
         search.begin()
         folder = _run_columns(comparison, results, dask, search.narrow)
         document = as_range_document(search, metrics)
         document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
     else:
-        comparison.columns = _load_with_equal_timers(specs, overrides or [], simulate=is_simulated)
+        comparison.columns = _load_with_equal_timers(specs, overrides, simulate=runtime == "simulation")
         folder = _run_columns(comparison, results, dask)
         document = as_document(comparison, metrics)
     columns = comparison.columns
-    document["label_meanings"] = _explain_experiments(columns) | _explain_options(vary or [], columns[0].experiment)
+    document["label_meanings"] = _explain_experiments(columns) | _explain_options(vary, columns[0].experiment)
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
         _judge_new_versions(document)
     _save_results(document, folder)
-    write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides or [], *experiments[1:], runtime))
+    write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides, *experiments[1:], runtime))
 
     _print(comparison, document, details=details, as_json=as_json, as_csv=as_csv, as_markdown=as_markdown)
     if as_html:
@@ -227,6 +228,19 @@ def _judge_new_versions(document: CompareDocument) -> None:
     document["exit_code"] = int(exit_code_of_regressions(document, regressions))
 
 
+def _choose_runtime(
+    specs: Sequence[ColumnSpec], overrides: Sequence[str], dask: str | None, *, simulate: bool | None
+) -> str:
+    """Return the runtime that the user asks for, or else "simulation" if all columns allow it. Raises BadInput."""
+    if simulate is None:
+        simulate = all(_can_simulate(spec, overrides) for spec in specs)
+    if simulate:
+        return "simulation"
+    if dask is not None:
+        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
+    return "processes"
+
+
 def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
     try:
         experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
@@ -287,9 +301,10 @@ def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simu
 
 def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count: int) -> Diagnostic:
     """Return an error with the variants that have it, because the file may be valid by itself."""
-    override = error.file.removeprefix("--set ")
-    if override in failed[0].overrides:  # It comes from an option such as --vary, and the user has typed no --set.
-        error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
+    for override in failed[0].overrides:
+        if error.file == f"--set {override}":  # It comes from an option such as --vary: the user has typed no --set.
+            error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
+            break
     is_everywhere = len(failed) == column_count > 1
     return error.about("every variant" if is_everywhere else variants_text([spec.label for spec in failed]))
 
@@ -338,7 +353,8 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     linked: Iterable[int] = range(len(comparison.columns))
     if "range" in document:  # A page for each of its many values would take longer than the search.
         values = document["range"]["values"]
-        linked = {each["column"] for each in _beside_borders(values) or values[:1] if each["column"] is not None}
+        shown = _beside_borders(values) or values[:1]
+        linked = {each["column"] for each in shown if each["column"] is not None}
     worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder, linked)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, pages_by_column))
@@ -379,5 +395,8 @@ def _command_for_nearest_failure(document: CompareDocument, experiment: str, res
 
 def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
     """Return both values of each pair of neighbours of which only one holds."""
-    pairs = (pair for pair in pairwise(values) if [value["outcome"] for value in pair].count("pass") == 1)
-    return list(chain(*pairs))
+    beside = []
+    for lower, higher in pairwise(values):
+        if (lower["outcome"] == "pass") != (higher["outcome"] == "pass"):
+            beside += [lower, higher]
+    return beside

@@ -4,7 +4,7 @@ All files are validated before the first one runs. After that, an error in one e
 but Ctrl-C does. With --baseline, each experiment is also compared with its saved results: see `baselines.py`.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -31,6 +31,7 @@ from chaosctl.runner.folders import expand_folders, select
 from chaosctl.runner.parallel import can_simulate_in_parallel, parallel_simulations
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import load_plans
+from chaosctl.runner.result import SavedRun
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
 from chaosctl.support.masking import mask
 from chaosctl.support.text import printable
@@ -100,10 +101,8 @@ def run(
         stack.enter_context(interruptible())
         files = expand_folders(experiments, print_notice)
         names = select(files, keyword)
-        is_list = len(files) > 1 or files != experiments
-        printer = _RunPrinter(
-            as_json=as_json, quiet=quiet, show_all=show_all, is_list=is_list and not (as_json or quiet)
-        )
+        has_several = len(files) > 1 or files != experiments  # A folder counts as several, whatever it holds.
+        printer = _RunPrinter(as_json=as_json, quiet=quiet, show_all=show_all, has_several=has_several)
         if baseline and save_baseline:
             raise BadInput("--save-baseline: replaces what --baseline compares with. Remove one of the two options.")
         if dask:
@@ -113,13 +112,15 @@ def run(
         else:
             plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
-            if baseline:  # A later run that is not compared says nothing about a regression.
-                plans = [replace(plan, origin=plan.origin and plan.origin.with_option("--baseline")) for plan in plans]
+            if baseline:
+                plans = [_with_baseline_option(plan) for plan in plans]
             run_here = partial(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
             runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
-            printer.longer_command = "" if is_list else _explore_command(names[0], overrides, results)
+            if not has_several:
+                printer.longer_command = _explore_command(names[0], overrides, results)
+
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(names, overrides) if baseline else {}
         if save_baseline:
@@ -130,30 +131,50 @@ def run(
 
         # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.
         command.errors = dict.fromkeys(names, NO_RESULT)
-        codes: list[ExitCode] = []
-        for name, finish_run in zip(names, runs, strict=True):
-            if ExitCode.INTERRUPTED in codes or (exit_first and any(codes)):
-                break
-            try:
-                with naming_errors(name, when=is_list), showing_progress():
-                    result = finish_run()
-            except ChaosctlError as error:
-                # The other experiments still run, so that one CI job reports on all of them.
-                codes.append(error.exit_code)
-                command.errors[name] = str(error)
-                printer.show_error(name, error)
-                continue
-            command.add(result.folder)
-            codes.append(result.exit_code)
-
-            try:
-                if baseline and not result.interrupted:
-                    codes.append(_compare_with_baseline(result.folder, baselines[name], results))
-                command.errors.pop(name, None)
-            finally:
-                printer.show(name, result.folder)
+        pending = zip(names, runs, strict=True)
+        exit_code = _finish_runs(pending, baselines, command, printer, results, exit_first=exit_first)
         printer.summarize(len(names))
-    raise typer.Exit(ExitCode.worst(codes))
+    raise typer.Exit(exit_code)
+
+
+def _finish_runs(
+    pending: Iterable[tuple[str, Callable[[], SavedRun]]],
+    baselines: dict[str, "SavedBaseline"],
+    command: CommandRuns,
+    printer: "_RunPrinter",
+    results: Path,
+    *,
+    exit_first: bool,
+) -> ExitCode:
+    """Finish, record and print one run after the other, and return the worst exit code.
+
+    `pending` has the name of each experiment, and a function that runs it, or waits for it if it runs elsewhere.
+    """
+    codes: list[ExitCode] = []
+    for name, finish_run in pending:
+        if ExitCode.INTERRUPTED in codes:
+            break
+        if exit_first and any(code != ExitCode.PASSED for code in codes):
+            break
+        try:
+            with naming_errors(name, when=printer.has_several), showing_progress():
+                result = finish_run()
+        except ChaosctlError as error:
+            # The other experiments still run, so that one CI job reports on all of them.
+            codes.append(error.exit_code)
+            command.errors[name] = str(error)
+            printer.show_error(name, error)
+            continue
+        command.add(result.folder)
+        codes.append(result.exit_code)
+
+        try:
+            if baselines and not result.interrupted:
+                codes.append(_compare_with_baseline(result.folder, baselines[name], results))
+            command.errors.pop(name, None)
+        finally:
+            printer.show(name, result.folder)
+    return ExitCode.worst(codes)
 
 
 @contextmanager
@@ -184,10 +205,14 @@ class _RunPrinter:
     as_json: bool
     quiet: bool
     show_all: bool
-    is_list: bool
+    has_several: bool
     longer_command: str = ""
     expected_count: int = 0
     surprises: list[Text] = field(default_factory=list)
+
+    @property
+    def is_list(self) -> bool:
+        return self.has_several and not (self.as_json or self.quiet)
 
     @showing_progress()
     def show(self, name: str, folder: Path) -> None:
@@ -199,16 +224,19 @@ class _RunPrinter:
         elif self.is_list and is_expected:
             console.print(screen.one_line(run, stdout_symbols()), soft_wrap=True)
         else:
-            console.line(self.is_list)
+            blank_lines = 1 if self.is_list else 0
+            console.line(blank_lines)
             if is_expected or not has_expected_verdict:  # Otherwise the regression is the only news.
                 screen.render(run, console, self.longer_command)
             if run.baseline:
                 print_comparison(run.baseline)
-            console.line(self.is_list)
+            console.line(blank_lines)
 
-        self.expected_count += is_expected
-        is_unfinished = run.recording.is_interrupted and not (run.verdict and run.verdict.verdict == "fail")
-        if self.is_list and not (is_expected or is_unfinished):
+        has_failed = run.verdict is not None and run.verdict.verdict == "fail"
+        is_unfinished = run.recording.is_interrupted and not has_failed
+        if is_expected:
+            self.expected_count += 1
+        elif self.is_list and not is_unfinished:
             self.surprises.append(screen.one_line(run, stdout_symbols()))
         if in_github():
             _report_to_github(run, name)
@@ -227,9 +255,17 @@ class _RunPrinter:
             return
         counts = f"{self.expected_count} as expected, {len(self.surprises)} not as expected"
         unfinished = total - self.expected_count - len(self.surprises)
-        counts += f", {unfinished} not finished" if unfinished else ""
+        if unfinished:
+            counts += f", {unfinished} not finished"
         last = Text(f"{count_text(total, 'experiment')}: {counts}.", style="bold")
         full.standard_console().print("", *self.surprises, last, sep="\n", soft_wrap=True)
+
+
+def _with_baseline_option(plan: Plan) -> Plan:
+    """Note --baseline in a plan's origin, because a later run that is not compared says nothing about a regression."""
+    if plan.origin is None:
+        return plan
+    return replace(plan, origin=plan.origin.with_option("--baseline"))
 
 
 def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) -> ExitCode:

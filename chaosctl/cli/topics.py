@@ -123,17 +123,33 @@ def stems_that_find(name: str, description: str) -> set[str]:
 
 
 def experiments_for_term(phrase: str) -> list[str]:
-    """Return the built-in experiments for a term of SEARCH_TERMS.
+    """Return the built-in experiments for a term of SEARCH_TERMS."""
+    prefixes_by_term = {}
+    for line, prefixes in SEARCH_TERMS.items():
+        for term in line.split():
+            prefixes_by_term[term] = prefixes
+
+    wanted: tuple[str, ...] = ()
+    for term in _terms_meant_by(phrase, list(prefixes_by_term)):
+        wanted += prefixes_by_term.get(term, ())
+    return [name for name in experiment_names() if name.startswith(wanted)]
+
+
+def _terms_meant_by(phrase: str, terms: list[str]) -> list[str]:
+    """Return the terms to look up for a phrase.
 
     Chinese has no spaces between words, so a Chinese phrase may contain several terms, or be a part of one. The longer
     term counts: "去中心化" (decentralized) does not find the experiments of "中心化" (centralized).
     """
-    prefixes_by_term = {term: prefixes for line, prefixes in SEARCH_TERMS.items() for term in line.split()}
     if phrase.isascii():
-        wanted = ["-".join(phrase.casefold().split())]
-    else:
-        contained = [term for term in prefixes_by_term if term in phrase.casefold()]
-        longest = [term for term in contained if not any(term != other and term in other for other in contained)]
-        wanted = longest or [term for term in prefixes_by_term if phrase in term]
-    prefixes = tuple(prefix for term in wanted for prefix in prefixes_by_term.get(term, ()))
-    return [name for name in experiment_names() if name.startswith(prefixes)]
+        return ["-".join(phrase.casefold().split())]
+
+    contained = [term for term in terms if term in phrase.casefold()]
+    if not contained:
+        return [term for term in terms if phrase in term]
+    longest = []
+    for term in contained:
+        is_part_of_another = any(term != other and term in other for other in contained)
+        if not is_part_of_another:
+            longest.append(term)
+    return longest
