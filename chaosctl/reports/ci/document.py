@@ -11,7 +11,7 @@ from typing import Any, Literal
 import msgspec
 
 from chaosctl.analysis.history.files.findings import Verdict, VerdictDocument
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.files.origin import Origin, read_origin
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -120,10 +120,31 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 def summary_json(run: StoredRun) -> dict[str, Any]:
     """Return the run's `RunSummary` as built-in types."""
-    summary, verdict = summary_of(run), run.verdict or VerdictDocument(verdict=Verdict.UNKNOWN)
+    summary = summary_of(run)
+    verdict = run.verdict or VerdictDocument(verdict=Verdict.UNKNOWN)
     metrics = run.metrics or RunMetrics()
-    values = {name: value for name in metrics if (value := metrics.find(name)) and value.value is not None}
-    missed = [each for each in verdict.thresholds if each.result != "pass"][:MAX_THRESHOLDS]
+
+    values: dict[str, float | None] = {"downtime": None}
+    bounds: dict[str, tuple[float, float | None]] = {}
+    disturbed = []
+    for name in metrics:
+        measured = metrics.find(name)
+        if measured is None or measured.value is None:
+            continue
+        values[name] = measured.value
+        least = min(measured.bounds, default=measured.value or 0)
+        if measured.is_lower_bound:
+            bounds[name] = (least, None)
+        elif measured.bounds:
+            bounds[name] = (least, measured.upper_bound)
+        if verdict.disturbance and depends_on_time(name):
+            disturbed.append(name)
+
+    missed = []
+    for each in verdict.thresholds:
+        if each.result != "pass":
+            missed.append(MissedThreshold(threshold_name(each), each.result, each.value, each.min, each.max))
+
     answers = filter(None, (summary.consistency, summary.downtime, summary.fault))
     document = RunSummary(
         schema=1,
@@ -136,19 +157,13 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         answers={row.name: printable(row.text, MAX_TEXT_CHARS) for row in answers},
         failed_checks=list(failed_checks(run)),
         unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],
-        missed_thresholds=[
-            MissedThreshold(threshold_name(one), one.result, one.value, one.min, one.max) for one in missed
-        ],
+        missed_thresholds=missed[:MAX_THRESHOLDS],
         baseline=run.baseline.verdict if run.baseline else None,
-        metrics={"downtime": None, **{name: each.value for name, each in values.items()}},
-        bounds={name: _bounds(each) for name, each in values.items() if each.bounds or each.is_lower_bound},
-        disturbed=[name for name in values if verdict.disturbance and depends_on_time(name)],
+        metrics=values,
+        bounds=bounds,
+        disturbed=disturbed,
     )
     return dict(msgspec.to_builtins(document))
-
-
-def _bounds(measured: MeasuredValue) -> tuple[float, float | None]:
-    return min(measured.bounds, default=measured.value or 0), None if measured.is_lower_bound else measured.upper_bound
 
 
 def as_json(run: StoredRun) -> dict[str, Any]:

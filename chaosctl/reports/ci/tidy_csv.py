@@ -103,7 +103,11 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
             keys[text]: Measurement(value, units[text], text in result.lower_bounds)
             for text, value in result.metrics.items()
         }
-        caveat = "incomplete" if not result.is_complete else "busy-machine" if result.is_disturbed else ""
+        caveat = ""
+        if not result.is_complete:
+            caveat = "incomplete"
+        elif result.is_disturbed:
+            caveat = "busy-machine"
         yield MeasuredRun(name, variant, result.seed, result.verdict, caveat, result.folder, label, values)
     for seed in sorted(sweep.job_failures):
         yield MeasuredRun(name, variant, seed, label=label)

@@ -100,19 +100,27 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
     # The check `effects` follows a request through an application. A worker may still process the request long after
     # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
     flow = None
-    with suppress(BadInput):  # A damaged log must not hide the verdict.
-        flow = first_request(run.recording, check) if name == "effects" and check.evidence else None
+    if name == "effects" and check.evidence:
+        with suppress(BadInput):  # A damaged log must not hide the verdict.
+            flow = first_request(run.recording, check)
 
     has_failed = check.result == "fail"
-    rows = [("expected", _expectation_text(name, check) if has_failed else "")]
-    rows += [("" if number else "evidence", text) for number, text in enumerate(_finding_texts(check.evidence))]
-    drawn_name, drawn = failure_to_draw(run, name, check) if has_failed else (name, check)
-    rows.append(("fault", _faults_text(run.recording, drawn if drawn_name == name else check, flow)))
+    rows = []
+    as_drawn = check
+    if has_failed:
+        rows.append(("expected", _expectation_text(name, check)))
+        drawn_name, drawn = failure_to_draw(run, name, check)
+        if drawn_name == name:  # The row "fault" must agree with the diagram.
+            as_drawn = drawn
+    for number, text in enumerate(_finding_texts(check.evidence)):
+        rows.append(("evidence" if number == 0 else "", text))
+    rows.append(("fault", _faults_text(run.recording, as_drawn, flow)))
 
+    command = ""
     if flow is not None:
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
-    else:
-        command = _next_command(run, check) if has_failed else ""
+    elif has_failed:
+        command = _next_command(run, check)
     filled_rows = [(label, text) for label, text in rows if text]
     return Explanation(printable(name), check.result, printable(check.why), filled_rows, command, check)
 
@@ -152,18 +160,31 @@ def _expectation_text(name: str, check: CheckResult) -> str:
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
     """Return the command for the transcript of the last finding, or without a time for that of the whole run."""
-    timed = [finding for finding in check.evidence if finding.time_ns is not None]
-    before_final_reads = [finding for finding in timed if (finding.time_ns or 0) < run.recording.info.end_ns]
-    last = max(before_final_reads or timed, key=lambda finding: finding.time_ns or 0, default=None)
+    last = _last_finding(check, run.recording.info.end_ns)
     if last is None or not last.time_ns:
         return f"chaosctl report --transcript {run_argument(run)}"
 
     # The transcript starts with the operations of that finding. For a stale read, it starts with the missed write.
-    missed = check.contradiction.missed if check.contradiction else None
-    cited = set(last.operations if missed is None else [missed])
-    calls = [call for call in calls_of(run.recording) if any(row.index in cited for row in call.rows)]
-    begin_ns = min((call.invoked.time for call in calls), default=last.time_ns)
-    return _transcript_command(run, begin_ns, last.time_ns)
+    cited = set(last.operations)
+    if check.contradiction and check.contradiction.missed is not None:
+        cited = {check.contradiction.missed}
+    starts_ns = []
+    for call in calls_of(run.recording):
+        if any(row.index in cited for row in call.rows):
+            starts_ns.append(call.invoked.time)
+    return _transcript_command(run, min(starts_ns, default=last.time_ns), last.time_ns)
+
+
+def _last_finding(check: CheckResult, final_reads_ns: int) -> Evidence | None:
+    """Return the last finding before the final reads, or else the last of all. None if no finding has a time."""
+    by_time: dict[int, Evidence] = {}
+    for finding in check.evidence:
+        if finding.time_ns is not None:
+            by_time.setdefault(finding.time_ns, finding)
+    if not by_time:
+        return None
+    earlier_ns = [time_ns for time_ns in by_time if time_ns < final_reads_ns]
+    return by_time[max(earlier_ns, default=max(by_time))]
 
 
 def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:

@@ -1,6 +1,7 @@
 """What a run has not tried, not checked or not seen, which limits what its pass means."""
 
 from collections.abc import Iterator
+from itertools import product
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.history.event_types.runner import (
@@ -52,10 +53,10 @@ def not_checked(recording: Recording) -> dict[str, str]:
 def not_tried(recording: Recording) -> dict[str, str]:
     """Return the faults that had no effect or were left out, each with the reason."""
     reasons = ineffective_faults(recording) | {event.fault: event.why for event in events_of(recording, NotTried)}
-    for step in events_of(recording, StepEnded)[:1]:
+    if steps := events_of(recording, StepEnded):
         # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
         why = "availability there is that of the other operations"
-        reasons = {f"{operation} during faults": why for operation in step.held_back} | reasons
+        reasons = {f"{operation} during faults": why for operation in steps[0].held_back} | reasons
     return reasons
 
 
@@ -73,7 +74,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
     for chosen in events_of(recording, RateChosen):
         unit = "iterations of the scenario" if events_of(recording, ScenarioLearned) else "operations"
         yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
-    for last in events_of(recording, FaultLengthened)[-1:]:
+    if lengthened := events_of(recording, FaultLengthened):
+        last = lengthened[-1]
         takeover_s, length_s = last.takeover_ns / NS_PER_S, last.length_ns / NS_PER_S
         why = f"A takeover took {takeover_s:.1f} s" if takeover_s else "No step measures a takeover"
         yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be noticed."
@@ -83,8 +85,10 @@ def _damage_notes(recording: Recording) -> Iterator[str]:
     """Yield which files were damaged, and whether their nodes served afterwards, which they need not."""
     for node in sorted(damaged_nodes(recording)):
         damages = [event for event in events_of(recording, FileDamaged) if event.node == node]
-        text = f"Damaged: {'; '.join(map(describe_damage, damages[:MAX_LISTED_DAMAGES]))}"
-        text += f"; and {len(damages) - MAX_LISTED_DAMAGES} more." if len(damages) > MAX_LISTED_DAMAGES else "."
+        clauses = [describe_damage(damage) for damage in damages[:MAX_LISTED_DAMAGES]]
+        if len(damages) > MAX_LISTED_DAMAGES:
+            clauses.append(f"and {len(damages) - MAX_LISTED_DAMAGES} more")
+        text = f"Damaged: {'; '.join(clauses)}."
         if not recording.complete:
             yield text
         elif node in nodes_that_stayed_down(recording):
@@ -102,17 +106,24 @@ def _damage_notes(recording: Recording) -> Iterator[str]:
 
 def _sync_error_notes(recording: Recording) -> Iterator[str]:
     """Yield a note if no power cut could show that a real program has ignored a failed sync."""
-    faults = Phases.of(recording).faults if recording.info.subject_kind == "service" else []
-    errors = [each for each in faults if isinstance(each.row.fault, Disk) and each.row.fault.mode == "fsync-error"]
-    cuts = [each for each in faults if isinstance(each.row.fault, Crash) and each.row.fault.disk == POWER_CUT]
-    is_tried = any(
-        error.start_ns <= cut.start_ns <= error.end_ns and set(error.row.targets) & set(cut.row.targets)
-        for error in errors
-        for cut in cuts
+    if recording.info.subject_kind != "service":
+        return
+    errors, cuts = [], []
+    for period in Phases.of(recording).faults:
+        fault = period.row.fault
+        if isinstance(fault, Disk) and fault.mode == "fsync-error":
+            errors.append(period)
+        elif isinstance(fault, Crash) and fault.disk == POWER_CUT:
+            cuts.append(period)
+    if not errors:
+        return
+    for error, cut in product(errors, cuts):
+        is_during_error = error.start_ns <= cut.start_ns <= error.end_ns
+        if is_during_error and set(error.row.targets) & set(cut.row.targets):
+            return
+
+    when = " and `at`" if recording.info.is_stepwise else ", before that fault ends"
+    yield (
+        f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
+        f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'
     )
-    if errors and not is_tried:
-        yield (
-            f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
-            f'Add a crash with disk = "{POWER_CUT}" and the same `target`'
-            + (" and `at`." if recording.info.is_stepwise else ", before that fault ends.")
-        )

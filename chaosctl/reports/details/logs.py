@@ -112,8 +112,12 @@ class Quotes(NamedTuple):
     """Whether a full log has dropped lines by then."""
 
     def heading(self) -> str:
-        part = f", {len(self.ranked)} of {self.total} unusual lines" if len(self.ranked) < self.total else ""
-        return f"Logged {self.period}{part}{' (a full log dropped some)' if self.is_thinned else ''}:"
+        text = f"Logged {self.period}"
+        if len(self.ranked) < self.total:
+            text += f", {len(self.ranked)} of {self.total} unusual lines"
+        if self.is_thinned:
+            text += " (a full log dropped some)"
+        return f"{text}:"
 
     def in_order(self) -> list[Quote]:
         return sorted(self.ranked, key=lambda quote: (quote.line.time, quote.position))
@@ -171,7 +175,12 @@ def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> Mer
     rows = []
     for index in sorted(sorted(wanted, key=dispensability)[:limit]):
         line = logs.lines[index]
-        kind = "quoted" if id(line) in quoted else "routine" if logs.templates[index] in logs.routine else "line"
+        if id(line) in quoted:
+            kind = "quoted"
+        elif logs.templates[index] in logs.routine:
+            kind = "routine"
+        else:
+            kind = "line"
         rows.append(LogRow(line.time, printable(line.node), printable(line.text, MAX_LINE_CHARS), kind))
     marks = sorted(_marks(run.recording, windows))
     return MergedLogs(list(merge(marks, rows, key=attrgetter("time_ns"))), len(logs.lines) - len(rows))
@@ -288,10 +297,22 @@ def _templates_of(lines: Iterable[LogLine]) -> list[_Template]:
 
     @cache
     def words_of(text: str) -> _Template:
-        words = ["#" if "#" in word or "/" in word else word for word in WORD.findall(text)]
-        return tuple(word for before, word in pairwise(["", *words]) if (before, word) != ("#", "#"))
+        words: list[str] = []
+        for word in WORD.findall(text):
+            is_value = "#" in word or "/" in word  # It had a digit, or is a path.
+            if not is_value:
+                words.append(word)
+            elif not words or words[-1] != "#":
+                words.append("#")
+        return tuple(words)
 
     templates = [words_of(REQUEST.sub("#", line.text).translate(DIGITS_AS_HASH)) for line in lines]
+    generalized = _generalize(templates)
+    return [generalized.get(words, words) for words in templates]
+
+
+def _generalize(templates: list[_Template]) -> dict[_Template, _Template]:
+    """Map templates of which many differ in only one word to the template that has "#" for that word."""
     compared = [words for words in dict.fromkeys(templates) if 1 < len(words) <= MAX_TEMPLATE_WORDS]
     variants = defaultdict(list)
     for words in compared[:MAX_COMPARED_TEMPLATES]:
@@ -299,8 +320,13 @@ def _templates_of(lines: Iterable[LogLine]) -> list[_Template]:
             general = (*words[:at], "#", *words[at + 1 :])
             if set(general) != {"#"}:
                 variants[general].append(words)
-    merged = {words: general for general, alike in variants.items() if len(alike) >= MIN_VARIANTS for words in alike}
-    return [merged.get(words, words) for words in templates]
+
+    generalized = {}
+    for general, alike in variants.items():
+        if len(alike) >= MIN_VARIANTS:
+            for words in alike:
+                generalized[words] = general
+    return generalized
 
 
 def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:

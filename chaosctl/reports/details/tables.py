@@ -13,6 +13,7 @@ is 0 in every phase: a note below the table names such metrics.
 All text is free of control characters, but not yet escaped for HTML or Markdown.
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple, get_args
 
 import msgspec
@@ -107,7 +108,7 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     unit = unit_of(run, threshold.metric)
     required = f"threshold: {format_bounds(threshold.min, threshold.max, unit, strict=threshold.strict)}"
     if threshold.value is None:
-        return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
+        return printable(join_nonempty(": ", f"not measured, {required}", threshold.why))
     value = join_nonempty(" ", format_measured(threshold, unit), time_share_words(run, threshold.metric))
     basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
     explanation = " ".join(evidence.text for evidence in threshold.evidence)
@@ -130,27 +131,33 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     names = _metrics_in_registry_order(metrics) if show_all else _main_metrics(run)
     for name in names:
         metric = metrics[name]
+        zero = format_measured(MeasuredValue(0), metric.unit)
         for part, by_phase in _slices_of(metric):
-            is_main_slice = not (part.side or part.fault) and (not part.region or name in REGIONAL_METRICS)
-            if not (is_main_slice or show_all):
+            if not show_all and not part.is_shown_by_default(name):
                 continue
             label = _row_name(run, name, part)
             cells = [format_measured(by_phase.get(phase), metric.unit) for phase in phases]
-            if set(cells) - {"", format_measured(MeasuredValue(0), metric.unit)} or (
-                part.region and name == "availability"
-            ):
+            is_zero_throughout = set(cells) <= {"", zero}
+            is_zero_news = name == "availability" and bool(part.region)  # A whole region was never served.
+            if not is_zero_throughout or is_zero_news:
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
                 zeros.append(label)
+    return MetricTable(phases, rows, list(_table_notes(run, names, zeros)))
 
-    notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
-    if "availability" in metrics and (ready_ns := demand_of(run.recording).startup_end_ns):
-        notes.append(f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability.")
-    if run.recording.info.grace and "operations" in names:
-        notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
-    if time_share_words(run, "availability") and "availability" in metrics:
-        notes.append(CLOSED_LOOP_NOTE)
-    return MetricTable(phases, rows, notes)
+
+def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> Iterator[str]:
+    """Yield the sentences below the table. `zeros` names the rows that it leaves out."""
+    info = run.recording.info
+    has_availability = "availability" in shown_metrics
+    if zeros:
+        yield f"Zero throughout: {'; '.join(zeros)}."
+    if has_availability and (ready_ns := demand_of(run.recording).startup_end_ns):
+        yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
+    if info.grace and "operations" in shown_metrics:
+        yield "Counts include the grace period. Overall shares, rates and latencies do not."
+    if has_availability and info.is_closed_loop:
+        yield CLOSED_LOOP_NOTE
 
 
 def metrics_title(run: StoredRun) -> str:
@@ -181,6 +188,11 @@ class _Slice(NamedTuple):
     fault: str
     type: str
 
+    def is_shown_by_default(self, metric: str) -> bool:
+        if self.side or self.fault:
+            return False
+        return not self.region or metric in REGIONAL_METRICS
+
 
 def _slices_of(metric: MeasuredMetric) -> list[tuple[_Slice, dict[str, MeasuredValue]]]:
     """Return each slice with its values by phase. Sort by side, and then results from ok to indeterminate."""
@@ -202,7 +214,9 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
 def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
     """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
     label = with_deadline(metric, {run.recording.info.timeout})
-    words = (part.type, part.side, region_label(part.region), part.fault and f"fault {part.fault}")
+    words = [part.type, part.side, region_label(part.region)]
+    if part.fault:
+        words.append(f"fault {part.fault}")
     labels = [slice_label(word, has_quorum=run.recording.info.has_quorum) for word in words if word]
     return printable(", ".join([label, *labels]))
 
@@ -212,7 +226,9 @@ def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
 
 def problem_lines(run: StoredRun) -> list[str]:
     """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
-    lines = [printable(note) for note in run.recording.notes if run.verdict]  # Otherwise they are its reasons.
+    lines = []
+    if run.verdict:  # Otherwise the report gives these notes as the reasons why there is none.
+        lines += [printable(note) for note in run.recording.notes]
     for fault in run.recording.faults:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
@@ -229,7 +245,8 @@ def _problem_counts(counts: object) -> str:
     """Format a node's problems from run.json, which is untrusted and may have any shape."""
     if not isinstance(counts, dict):
         return str(counts)
-    return ", ".join(f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in counts.items())
+    labels = {"died": "exited on its own"}
+    return ", ".join(f"{labels.get(kind, kind)} {count}x" for kind, count in counts.items())
 
 
 def _first_of_each_problem(run: StoredRun) -> list[str]:

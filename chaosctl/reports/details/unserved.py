@@ -97,7 +97,8 @@ def _predicate(reason: UnservedReason) -> str:
 
 
 def _quote(reason: UnservedReason) -> str:
-    return f'{"such as " * reason.has_other_texts}"{printable(reason.text, MAX_QUOTE_CHARS)}"'
+    quote = f'"{printable(reason.text, MAX_QUOTE_CHARS)}"'
+    return f"such as {quote}" if reason.has_other_texts else quote
 
 
 def _time(reason: UnservedReason) -> str:

@@ -44,6 +44,7 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
 from chaosctl.reports.searches.compare_text import Row
+from chaosctl.reports.searches.range_text import axis_title
 from chaosctl.reports.wording.formatting import (
     PHASE_LABELS,
     format_compared,
@@ -90,8 +91,11 @@ def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     details = Table("Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True)
 
     timelines, charts = _timelines(document), list(_metric_charts(document))
-    parts: list[BarChart | LineChart | Table | Timelines] = [*charts, overview, details]
-    parts.insert(0 if compare_text.has_faults(document) else -1, timelines)
+    parts: list[BarChart | LineChart | Table | Timelines]
+    if compare_text.has_faults(document):
+        parts = [timelines, *charts, overview, details]
+    else:
+        parts = [*charts, overview, timelines, details]
     failed = [_variant_label(column) for column in columns if _has_failed(column)]
     return render_search_page("comparison", _header(document), parts, failed)
 
@@ -130,26 +134,32 @@ def _row_texts(rows: Iterable[Row]) -> list[tuple[str, ...]]:
 
 def _timelines(document: CompareDocument) -> Timelines:
     columns, window_ns = document["columns"], to_ns(document["window_s"])
-    every_series = [series for column in columns for series in column["over_time"]]
-    scale = Scale(window_ns * max((len(series["values"]) for series in every_series), default=1))
+    anomaly_peaks: dict[str, float] = {}  # The same anomaly has the same scale in all variants.
+    every_series = compare_text.all_series(document)
+    for series in every_series:
+        if series["kind"] == "anomaly":
+            peak = max(filter(None, series["values"]), default=0)
+            anomaly_peaks[series["name"]] = max(peak, anomaly_peaks.get(series["name"], 0))
+    window_count = max((len(series["values"]) for series in every_series), default=1)
+    scale = Scale(window_ns * window_count)
 
-    def strip_of(series: Series, column: int) -> Strip:
-        # The same anomaly has the same scale in all variants.
-        values = [value or 0 for other in every_series if other["name"] == series["name"] for value in other["values"]]
-        spans = _spans(series, window_ns, scale, highest=max(values) if series["kind"] == "anomaly" else 1)
-        return Strip(series["kind"], printable(series["name"]), list(spans), _total(series, column, document))
-
-    anomalies = dict.fromkeys(series["name"] for series in every_series if series["kind"] == "anomaly")
     rows = []
     for number, column in enumerate(columns):
-        # An empty strip shows that a variant is free of another's anomaly.
         own = {series["name"] for series in column["over_time"]}
-        empty = [Series(kind="anomaly", name=name, values=[]) for name in anomalies if name not in own]
-        if own:
-            rows.append((_variant_label(column), [strip_of(series, number) for series in column["over_time"] + empty]))
+        if not own:
+            continue
+        # An empty strip shows that a variant is free of another's anomaly.
+        empty = [Series(kind="anomaly", name=name, values=[]) for name in anomaly_peaks if name not in own]
+        strips = []
+        for series in column["over_time"] + empty:
+            highest = anomaly_peaks[series["name"]] if series["kind"] == "anomaly" else 1
+            spans = list(_spans(series, window_ns, scale, highest))
+            strips.append(Strip(series["kind"], printable(series["name"]), spans, _total(series, number, document)))
+        rows.append((_variant_label(column), strips))
+
     seeds = document["seeds"]
     note = f"The strips show the mean of {seeds} seeds, and the numbers their median." if seeds > 1 else ""
-    if "lost writes" in anomalies:
+    if "lost writes" in anomaly_peaks:
         note += " A lost write is drawn at the time when it was acknowledged."
     return Timelines("What clients saw over time", rows, scale, note)
 
@@ -201,11 +211,24 @@ def _plotted_metrics(document: CompareDocument) -> list[ComparedMetric]:
     in_table = list(compare_text.select_metrics(document))
     metrics = []
     for name in document["named_metrics"]:
-        whole_run = [one for one in in_table if one["metric"] == name and one["phase"] == "all"]
-        metrics += [one for one in in_answer if one["metric"] == name] or whole_run[:1]
-    metrics += in_answer
-    unique = [one for number, one in enumerate(metrics) if one not in metrics[:number]]
-    return unique or [one for one in in_table if len({value["median"] for value in one["values"] if value}) > 1]
+        slices = [one for one in in_answer if one["metric"] == name]
+        if not slices:
+            of_whole_run = [one for one in in_table if one["metric"] == name and one["phase"] == "all"]
+            slices = of_whole_run[:1]
+        metrics += slices
+
+    unique = []
+    for metric in metrics + in_answer:
+        if metric not in unique:
+            unique.append(metric)
+    if unique:
+        return unique
+    return [metric for metric in in_table if _has_different_medians(metric)]
+
+
+def _has_different_medians(metric: ComparedMetric) -> bool:
+    medians = {value["median"] for value in metric["values"] if value}
+    return len(medians) > 1
 
 
 def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[Bar]:
@@ -244,10 +267,14 @@ def _line_chart(
         label = column["label"]
         points = points_by_label.setdefault(label_text(label[:axis] + label[axis + 1 :]) or column["experiment"], [])
         if value:
-            mark = join_nonempty(", ", "at least" if value["at_least"] else "", "failed" if _has_failed(column) else "")
+            marks = []
+            if value["at_least"]:
+                marks.append("at least")
+            if _has_failed(column):
+                marks.append("failed")
             text = f"{_variant_label(column)}: {compare_text.spread_text(value, unit)}"
             spread_y = (y_of(value["min"]), y_of(value["max"]))
-            points.append(Point(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, mark, text))
+            points.append(Point(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, ", ".join(marks), text))
 
     curves = [Curve.through(points, printable(label)) for label, points in points_by_label.items()]
     x_ticks = [(x, printable(text.strip('"'))) for text, x in x_of.items()]
@@ -258,7 +285,7 @@ def _x_axis(parts: Sequence[LabelPart]) -> tuple[str, dict[str, float]]:
     """Return the title of the axis for a varied number, and the x of each value."""
     numbers = {part["value"]: compare_answer.number_of(part) or 0 for part in parts}
     axis = Axis(min(numbers.values()), max(numbers.values()))
-    title = printable(parts[0]["key"]) + " (log scale)" * axis.is_logarithmic
+    title = axis_title(printable(parts[0]["key"]), axis)
     return title, {text: chart_x(axis.position(number)) for text, number in numbers.items()}
 
 
@@ -266,5 +293,7 @@ def _round_values(metric: ComparedMetric) -> list[float]:
     """Return about five ticks that span all seeds. They include 0, so that a small difference looks small."""
     values = list(filter(None, metric["values"]))
     low = min(0, *(value["min"] for value in values))
-    high = max(1 if metric["unit"] == "share" else 0, *(value["max"] for value in values)) or 1
+    high = max(value["max"] for value in values)
+    if metric["unit"] == "share" or high <= 0:
+        high = max(1, high)
     return round_ticks(low, high)

@@ -7,7 +7,7 @@ A page has room for MAX_RECORDS. Of a longer run, the log has an equal part arou
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, islice
 from typing import NamedTuple
@@ -37,7 +37,6 @@ from chaosctl.reports.sequence.threads import (
     work_id,
 )
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
-from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
 
 MAX_RECORDS = MAX_TOTAL_ROWS
@@ -71,28 +70,56 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
     records = list(islice(rows_in_order(recording), MAX_RECORDS + 1))
     excerpts = [_Excerpt(None, records)] if len(records) <= MAX_RECORDS else _excerpts(recording, times_ns)
     parts = [Part(gap_ns, join(_steps_of(recording, records))) for gap_ns, records in excerpts]
-    inside = {record.index for _, records in excerpts for record in records if isinstance(record, Operation)}
-    rows = {row.index: row for call in clickable for row in call.rows if row.index not in inside}
-    outside = list(_steps_of(recording, [rows[index] for index in sorted(rows)]))
-    names = dict.fromkeys(name for step in chain(outside, *(part.steps for part in parts)) for name in step.lifelines)
-    ordered = list(dict.fromkeys([*([CLIENT] if CLIENT in names else []), *recording.info.nodes, *names]))
+    outside = list(_steps_of(recording, _rows_outside(excerpts, clickable)))
+
+    names = _lifeline_names(chain(outside, *(part.steps for part in parts)), recording.info)
     caption = _caption(recording.info)
-    if len(ordered) > MAX_LIFELINES:
-        ordered, caption = ordered[:MAX_LIFELINES], f"{caption} Only the first {MAX_LIFELINES} lifelines are drawn."
-        parts = [Part(gap_ns, [step for step in steps if {*step.lifelines} <= {*ordered}]) for gap_ns, steps in parts]
-        outside = [step for step in outside if {*step.lifelines} <= {*ordered}]
-    lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in ordered]
+    if len(names) > MAX_LIFELINES:
+        names = names[:MAX_LIFELINES]
+        caption += f" Only the first {MAX_LIFELINES} lifelines are drawn."
+        parts = [Part(gap_ns, _steps_within(names, steps)) for gap_ns, steps in parts]
+        outside = _steps_within(names, outside)
+    lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in names]
     diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
     return Log(diagram, parts, outside)
 
 
+def _rows_outside(excerpts: Sequence["_Excerpt"], calls: Sequence[Call]) -> list[Operation]:
+    """Return the rows of these calls that no excerpt has, in the order of the history."""
+    by_index = {}
+    for call in calls:
+        for row in call.rows:
+            by_index[row.index] = row
+    for excerpt in excerpts:
+        for record in excerpt.records:
+            if isinstance(record, Operation):
+                by_index.pop(record.index, None)
+    return [by_index[index] for index in sorted(by_index)]
+
+
+def _lifeline_names(steps: Iterable[Step], info: RunInfo) -> list[str]:
+    """Return the client if it takes part, then all nodes, then whoever else occurs in the steps."""
+    in_steps: list[str] = []
+    for step in steps:
+        in_steps += step.lifelines
+    names = [*info.nodes, *in_steps]
+    if CLIENT in in_steps:
+        names.insert(0, CLIENT)
+    return list(dict.fromkeys(names))
+
+
+def _steps_within(lifelines: Sequence[str], steps: Sequence[Step]) -> list[Step]:
+    drawn = set(lifelines)
+    return [step for step in steps if drawn.issuperset(step.lifelines)]
+
+
 def _caption(info: RunInfo) -> str:
-    return join_nonempty(
-        " ",
-        "A message is drawn where it was sent. Messages of a node to itself are left out.",
-        "" if info.records_causes else "Which operation caused a message is inferred from the logs.",
-        "" if info.sees_messages else "chaosctl may not see all messages of these nodes.",
-    )
+    caption = "A message is drawn where it was sent. Messages of a node to itself are left out."
+    if not info.records_causes:
+        caption += " Which operation caused a message is inferred from the logs."
+    if not info.sees_messages:
+        caption += " chaosctl may not see all messages of these nodes."
+    return caption
 
 
 def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
@@ -127,7 +154,8 @@ def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
             gap_ns, wanted = None, wanted - 1
         elif len(recent) > half:
             dropped_ns = recent.popleft().time
-            gap_ns = (gap_ns[0] if gap_ns else dropped_ns), dropped_ns
+            gap_start_ns = gap_ns[0] if gap_ns else dropped_ns
+            gap_ns = (gap_start_ns, dropped_ns)
     if not upcoming and gap_ns:
         return [*excerpts, _Excerpt((gap_ns[0], recent[-1].time), [])]
     return [*excerpts, _Excerpt(gap_ns, list(recent))]
@@ -154,19 +182,28 @@ class _Steps:
         self._info = recording.info
         self._calls, self._clients = _calls_by_row(recording), _clients(recording)
         self._notes = Notes(recording, Scene(-END_OF_TIME, END_OF_TIME, [], entries=entries))
-        messages = [entry for entry in entries if isinstance(entry, Sent)]
-        self._requests = {one.thread: one for one in messages if one.row.process in self._clients}
-        replies = (one for one in messages if one.delivered_ns is not None and one.row.dest in self._clients)
-        self._replies = {one.thread: one for one in replies}
 
-        # An application's messages carry the ID of their request, and that holds for their whole exchange.
-        by_id = {str(one.value): one.index for one in entries if isinstance(one, Operation) and one.type == "invoke"}
-        self._by_exchange = {
-            (one.row.connection, one.row.exchange): by_id[name]
-            for one in messages
-            for name in one.row.ids
-            if name in by_id
-        }
+        messages = []
+        operation_by_id = {}
+        for entry in entries:
+            if isinstance(entry, Sent):
+                messages.append(entry)
+            elif isinstance(entry, Operation) and entry.type == "invoke":
+                operation_by_id[str(entry.value)] = entry.index
+
+        self._requests: dict[Thread, Sent] = {}
+        self._replies: dict[Thread, Sent] = {}
+        self._by_exchange: dict[tuple[int, int], int] = {}
+        for message in messages:
+            row = message.row
+            if row.process in self._clients:
+                self._requests[message.thread] = message
+            if row.dest in self._clients and message.delivered_ns is not None:
+                self._replies[message.thread] = message
+            # An application's messages carry the ID of their request, and that holds for their whole exchange.
+            for request_id in row.ids:
+                if request_id in operation_by_id:
+                    self._by_exchange[row.connection, row.exchange] = operation_by_id[request_id]
 
     def of(self, entry: Entry) -> Iterator[Step]:
         match entry:

@@ -27,7 +27,7 @@ from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.html.sequence import figure_of_run
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.searches.search_result import read_search_result
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.timeline.facts import LEFT_OUT, fact_rows
 from chaosctl.reports.timeline.steps import step_headings
 from chaosctl.reports.wording.formatting import glue_units, time_text
@@ -84,25 +84,33 @@ def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
     summary = summary_of(run)
-    title = f"{summary.verdict}: {summary.name}"
-    if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):
-        title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     has_true_times = not run.recording.info.is_counterexample
-    outline, episodes = summary.outline, summary.episodes
-    facts = [] if episodes else outline.as_facts() if outline else summary.facts
-    times_ns = episodes.times_ns() if episodes else [fact.time_ns for fact in facts]
-    rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
+
+    episodes = summary.episodes
+    timeline = []
+    if episodes:
+        times_ns = episodes.times_ns()
+    else:
+        facts = summary.outline.as_facts() if summary.outline else summary.facts
+        times_ns = [fact.time_ns for fact in facts]
+        for fact, (time, text) in zip(facts, fact_rows(run, facts, MAX_TIMELINE_LINES), strict=False):
+            linked_ns = None if time == LEFT_OUT else fact.time_ns
+            timeline.append((linked_ns, time, text))
+
     operations = plots.latency_plot(run, scale)
-    clickable = [point.call for group in operations.groups for point in group.drawn if point.call]
+    clickable = []
+    for group in operations.groups:
+        clickable += [point.call for point in group.drawn if point.call]
+
     explanations = explain_checks(run)
     drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
     return render_template(
         "run.html.j2",
-        title=title,
+        title=_title(run, summary),
         baseline_text=baseline_text,
         run=run,
         summary=summary,
-        timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
+        timeline=timeline,
         diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
         episodes=episodes,
         headings=step_headings(run.recording),
@@ -121,6 +129,14 @@ def _run_page(run: StoredRun) -> str:
         logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),
     )
+
+
+def _title(run: StoredRun, summary: Summary) -> str:
+    """Return the verdict of the run, or that of its comparison with a baseline if that is the worse news."""
+    baseline = run.unmet_baseline
+    if baseline and (baseline.worse or summary.is_expected):
+        return f"{baseline.verdict}: {baseline_text.title(baseline)}"
+    return f"{summary.verdict}: {summary.name}"
 
 
 @cache

@@ -74,7 +74,8 @@ def _chart(plot: Plot, document: CompareDocument, note: str) -> LineChart:
     for each, value in plot.points:
         text = f"{printable(range_answer.value_text(each))}: {compare_text.spread_text(value, plot.unit)}"
         spread_y = (y_of(value["min"]), y_of(value["max"]))
-        points.append(Point(x_of[each["text"]], y_of(value["median"]), spread_y, "≥" * value["at_least"], text))
+        mark = "≥" if value["at_least"] else ""
+        points.append(Point(x_of[each["text"]], y_of(value["median"]), spread_y, mark, text))
     x_ticks = range_text.spaced_ticks(document, LAST_X - FIRST_X, CHAR_WIDTH)
     return LineChart(
         plot.title,

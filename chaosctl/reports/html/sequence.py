@@ -76,9 +76,15 @@ def figure_of_request(flow: RequestFlow) -> Figure | None:
 
 
 def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) -> Json:
-    steps = [step for row in rows for step in row.get("folded", [row]) if step["kind"] != "gap"]
-    times_ns = {time_ns for step in steps for time_ns in (step["time_ns"], *step.get("acted_ns", {}).values())}
-    transactions = {step["transaction"] for step in steps if "transaction" in step}
+    times_ns, transactions = set(), set()
+    for row in rows:
+        for step in row.get("folded", [row]):
+            if step["kind"] == "gap":
+                continue
+            times_ns.add(step["time_ns"])
+            times_ns.update(step.get("acted_ns", {}).values())
+            if "transaction" in step:
+                transactions.add(step["transaction"])
     nodes = {name for name, _ in diagram.lifelines}
     return {
         "lifelines": [
@@ -144,13 +150,18 @@ def _row(row: Row, diagram: Diagram) -> Json:
         kind, on = step.kind, step.lifelines
         classes = {"across": not on and not row.is_gap, "evidence": step.is_evidence}
     optional["classes"] = " ".join(name for name, applies in classes.items() if applies)
-    return {
+
+    drawn: Json = {
         "kind": kind,
         "time_ns": step.time_ns,
         "time": time_text(step.time_ns),
         "text": step.text,
         "on": [position[name] for name in on],
         "statuses": "".join(state[0] for state in row.states),
-        **({} if step.operation is None else {"operation": step.operation}),
-        **{key: value for key, value in optional.items() if value},
     }
+    if step.operation is not None:  # Unlike in the other optional keys, 0 is a value here.
+        drawn["operation"] = step.operation
+    for key, value in optional.items():
+        if value:
+            drawn[key] = value
+    return drawn

@@ -57,9 +57,11 @@ def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = Fa
     if comparison.verdict == "pass":
         return "\n".join([headline, *caveats, *_tolerated_lines(comparison)])
 
-    table = table_lines(comparison)
-    steps = [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
-    return "\n".join([headline, f"  {reason(comparison)}", *caveats, *(["", *table, ""] if table else []), *steps])
+    lines = [headline, f"  {reason(comparison)}", *caveats]
+    if table := table_lines(comparison):
+        lines += ["", *table, ""]
+    lines += [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
+    return "\n".join(lines)
 
 
 def verdict_line(comparison: BaselineComparison, symbols: Symbols) -> str:
@@ -104,27 +106,12 @@ def table_rows(comparison: BaselineComparison) -> Iterator[tuple[str, ...]]:
 
 def caveats_of(comparison: BaselineComparison) -> list[str]:
     """Return notes on edits to the experiment, and on metrics that were not compared or are not shown."""
-    edits = [edit for edit in comparison.edits if not edit.is_comparable] or comparison.edits
-    notes = [_edit_sentence(edit) for edit in edits[:MAX_KEYS]]
-    if others := edits[MAX_KEYS:]:
-        notes.append(f"{len(others)} more {plural(len(others), 'key')} changed: --json shows all.")
+    notes = _edit_notes(comparison.edits)
     if comparison.worse and comparison.why_unknown:
         notes.append(printable(comparison.why_unknown))
     if comparison.is_closed_loop and any(change.what == "availability" for change in comparison.changes):
         notes.append(CLOSED_LOOP_NOTE)
-
-    tolerated = [change for change in comparison.changes if not change.is_worse and change.what != "verdict"]
-    gaps = {
-        "Not compared, because the baseline has no value": [change for change in tolerated if change.before is None],
-        "Not fully compared, because fewer seeds have a value": [change for change in tolerated if change.lost_seeds],
-    }
-    for gap, changes in gaps.items():
-        if changes:
-            names = ", ".join(map(_metric_label, changes[:MAX_KEYS]))
-            notes.append(f"{gap}: {names}{', and more' if changes[MAX_KEYS:] else ''}.")
-    internal = {change.what: change for change in tolerated if change.is_internal}
-    if work := ", ".join(f"{_metric_label(change)} {_format_difference(change)}" for change in internal.values()):
-        notes.append(f"More internal work, which fails only if `highlight` or a threshold names it: {work}.")
+    notes += _tolerated_notes(comparison.changes)
     omitted = len(_metric_regressions(comparison)) - MAX_METRICS
     if omitted > 0:
         notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")
@@ -140,13 +127,52 @@ def next_steps(comparison: BaselineComparison) -> list[NextStep]:
         return [accept]
     change = _regressions(comparison)[0]
     options = ["--simulate", "--seed", str(change.seed)]
-    options += [word for override in comparison.overrides for word in ("--set", override)]
+    for override in comparison.overrides:
+        options += ["--set", override]
     rerun = run_command(comparison.file, *options, results=Path(comparison.results))
     return [NextStep(_purpose_of_rerun(change), rerun), accept]
 
 
-def _edit_sentence(edit: BaselineEdit) -> str:
-    return printable(f"Changed: {edit.key} was {edit.before or 'not set'}, now {edit.now or 'not set'}.")
+def _edit_notes(edits: list[BaselineEdit]) -> list[str]:
+    """Name the keys of the experiment that have changed. If some prevent the comparison, name only those."""
+    incomparable = [edit for edit in edits if not edit.is_comparable]
+    relevant = incomparable or edits
+    notes = []
+    for edit in relevant[:MAX_KEYS]:
+        before, now = edit.before or "not set", edit.now or "not set"
+        notes.append(printable(f"Changed: {edit.key} was {before}, now {now}."))
+    omitted = len(relevant) - MAX_KEYS
+    if omitted > 0:
+        notes.append(f"{omitted} more {plural(omitted, 'key')} changed: --json shows all.")
+    return notes
+
+
+def _tolerated_notes(changes: list[BaselineChange]) -> Iterator[str]:
+    """Yield notes on the metrics that do not count as worse, although they may be."""
+    without_baseline, with_fewer_seeds = [], []
+    internal_by_metric = {}
+    for change in changes:
+        if change.is_worse or change.what == "verdict":
+            continue
+        if change.before is None:
+            without_baseline.append(change)
+        if change.lost_seeds:
+            with_fewer_seeds.append(change)
+        if change.is_internal:
+            internal_by_metric[change.what] = f"{_metric_label(change)} {_format_difference(change)}"
+
+    if without_baseline:
+        yield f"Not compared, because the baseline has no value: {_list_metrics(without_baseline)}."
+    if with_fewer_seeds:
+        yield f"Not fully compared, because fewer seeds have a value: {_list_metrics(with_fewer_seeds)}."
+    if internal_by_metric:
+        work = ", ".join(internal_by_metric.values())
+        yield f"More internal work, which fails only if `highlight` or a threshold names it: {work}."
+
+
+def _list_metrics(changes: list[BaselineChange]) -> str:
+    names = ", ".join(map(_metric_label, changes[:MAX_KEYS]))
+    return f"{names}, and more" if len(changes) > MAX_KEYS else names
 
 
 def _purpose_of_rerun(change: BaselineChange) -> str:

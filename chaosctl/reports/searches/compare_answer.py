@@ -113,6 +113,10 @@ class Contrast(NamedTuple):
         return (self.higher, self.lower) if self.higher.name == name else (self.lower, self.higher)
 
     @property
+    def metric_name(self) -> str:
+        return self.metric["metric"]
+
+    @property
     def winner(self) -> LabelPart | None:
         """The name of the better side. None if the metric has no better direction."""
         return {"higher": self.higher.name, "lower": self.lower.name}.get(self.metric["better"])
@@ -131,19 +135,21 @@ def sentences(document: CompareDocument) -> list[str]:
     narrator = _Narrator(document["seeds"])
     lines: list[str] = []
     for name in named:
-        largest = next((one for one in contrasts if one.metric["metric"] == name), None)
+        largest = _first_about(name, contrasts)
         if largest is None:
             lines += _without_difference(name, document, has_enough_seeds=not too_few)
         else:
             lines += narrator.tell(largest, _counterpart(largest, document) if len(named) == 1 else None)
-    if contrasts and contrasts[0].metric["metric"] not in named:
+    if contrasts and contrasts[0].metric_name not in named:
         first, second = contrasts[0], _counterpart(contrasts[0], document)
-        if second and second.metric["metric"] == "lost-writes":  # Lost data matters more than what it has bought.
+        if second and second.metric_name == "lost-writes":  # Lost data matters more than what it has bought.
             first, second = second, first
         lines += narrator.tell(first, second)
     lines += narrator.other_failures(document["columns"])
-    if too_few or not (contrasts or named):
-        lines.append(too_few or f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
+    if too_few:
+        lines.append(too_few)
+    elif not contrasts and not named:
+        lines.append(f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
     return [*map(printable, lines), *shared_timers(document)]
 
 
@@ -170,16 +176,19 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
     # With two systems and a varied number, the question is how the systems differ.
     contrasts.sort(key=lambda one: (number_of(one.higher.name) is not None, -_size(one, document["highlight"])))
     for contrast in contrasts:
-        name = contrast.metric["metric"]
-        by_topic.setdefault("latency" if name in LATENCIES and name not in named else name, []).append(contrast)
+        name = contrast.metric_name
+        topic = "latency" if name in LATENCIES and name not in named else name
+        by_topic.setdefault(topic, []).append(contrast)
 
     chosen = []
     for largest, *others in filter(None, list(by_topic.values())[: len(named) + MAX_METRICS]):
         swapped = (largest.lower.name, largest.higher.name)
         opposites = [other for other in others if (other.higher.name, other.lower.name) == swapped]
         chosen += [largest, *opposites[:1]]
-    if chosen and (second := _counterpart(chosen[0], document)) and second not in chosen:
-        chosen.append(second)  # The answer quotes it.
+    if chosen:
+        second = _counterpart(chosen[0], document)
+        if second and second not in chosen:
+            chosen.append(second)  # The answer quotes it.
     return chosen
 
 
@@ -197,7 +206,7 @@ def _size(contrast: Contrast, highlight: Sequence[str]) -> float:
     high, low = contrast.higher.value["median"], contrast.lower.value["median"]
     unit = contrast.metric["unit"]
     scale = 1 if unit == "share" else abs(high) + SMALL_VALUES.get(unit, 1)
-    weight = 2 if contrast.metric["metric"] in (*CLIENT_METRICS, *highlight) else 1
+    weight = 2 if contrast.metric_name in (*CLIENT_METRICS, *highlight) else 1
     return weight * (high - low) / scale
 
 
@@ -207,19 +216,42 @@ def _counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
     That is the opposite result in another setting or phase, or else the price that the winner pays, or else the setting
     with the smallest gap, or else the next largest difference.
     """
-    names, highlight = (first.higher.name, first.lower.name), document["highlight"]
-    contrasts = (Contrast.of(difference, document) for difference in document["differences"])
-    others = [one for one in contrasts if one != first and one.higher.name in names and one.lower.name in names]
-    others.sort(key=lambda one: -_size(one, highlight))
+    highlight = document["highlight"]
+    topic = LATENCIES if first.metric_name in LATENCIES else {first.metric_name}
+    other_settings, other_metrics, prices = [], [], []
+    for other in _between_same_variants(first, document):
+        if other.metric_name in topic:
+            if other.higher.name == first.lower.name:
+                return other
+            if other.metric == first.metric:
+                other_settings.append(other)
+        elif other.setting == first.setting:
+            other_metrics.append(other)
+            if _is_trade_off(first, other) and _size(other, highlight) >= MIN_PRICE:
+                prices.append(other)
 
-    topic = LATENCIES if first.metric["metric"] in LATENCIES else {first.metric["metric"]}
-    opposites = [one for one in others if one.metric["metric"] in topic and one.higher.name == first.lower.name]
-    other_settings = [one for one in reversed(others) if one.metric == first.metric]
-    other_metrics = [one for one in others if one.setting == first.setting and one.metric["metric"] not in topic]
-    prices = [one for one in other_metrics if _is_trade_off(first, one) and _size(one, highlight) >= MIN_PRICE]
-    prices.sort(key=lambda one: one.metric["metric"] != "lost-writes")
-    other_metrics.sort(key=lambda one: one.metric["metric"] != "availability")
-    return next(iter(opposites + prices + other_settings + other_metrics), None)
+    if prices:
+        return _first_about("lost-writes", prices) or prices[0]
+    if other_settings:
+        return other_settings[-1]
+    if other_metrics:
+        return _first_about("availability", other_metrics) or other_metrics[0]
+    return None
+
+
+def _between_same_variants(first: Contrast, document: CompareDocument) -> list[Contrast]:
+    """Return the other differences between the two variants of this one, the largest first."""
+    names = (first.higher.name, first.lower.name)
+    others = []
+    for difference in document["differences"]:
+        other = Contrast.of(difference, document)
+        if other != first and other.higher.name in names and other.lower.name in names:
+            others.append(other)
+    return sorted(others, key=lambda other: -_size(other, document["highlight"]))
+
+
+def _first_about(metric: str, contrasts: Sequence[Contrast]) -> Contrast | None:
+    return next((contrast for contrast in contrasts if contrast.metric_name == metric), None)
 
 
 def _is_trade_off(one: Contrast, other: Contrast) -> bool:
@@ -256,7 +288,8 @@ class _Narrator:
         names = [join_nonempty(" with ", _label_text(label[:1]), _label_text(label[1:])) for label in labels]
         failures = {_failure_text(column) for column in failed}
         if failed:
-            yield f"{_listed(names)} {failures.pop() if len(failures) == 1 else 'failed'}."
+            what = failures.pop() if len(failures) == 1 else "failed"
+            yield f"{_listed(names)} {what}."
 
     def _claim(self, contrast: Contrast, subject: LabelPart) -> str:
         metric = contrast.metric
@@ -292,11 +325,9 @@ class _Narrator:
         name = _label_text([side.name])
         is_new = side.column not in self._introduced
         self._introduced.append(side.column)
-        return (
-            (f"{name}, which {_failure_text(side.column)}", ",")
-            if is_new and "fail" in side.column["verdicts"]
-            else (name, "")
-        )
+        if is_new and "fail" in side.column["verdicts"]:
+            return f"{name}, which {_failure_text(side.column)}", ","
+        return name, ""
 
 
 def _wordings(metric: str, side: Side) -> tuple[str, str]:
@@ -311,8 +342,10 @@ def _scope_text(metric: ComparedMetric) -> str:
     for part in metric["slice"]:
         if part in SIDES:
             words.append(f"on the {slice_label(part, has_quorum=metric.get('has_quorum', True))}")
+        elif part.startswith(REGION_PREFIX):
+            words.append(f"in {part}")
         else:
-            words.append(f"in {part}" if part.startswith(REGION_PREFIX) else f"({SLICE_LABELS.get(part, part)})")
+            words.append(f"({SLICE_LABELS.get(part, part)})")
     if metric["phase"] != "all":
         words.append(PHASE_LABELS[metric["phase"]])
     return " ".join(words)
@@ -320,8 +353,11 @@ def _scope_text(metric: ComparedMetric) -> str:
 
 def _label_text(label: Sequence[LabelPart]) -> str:
     """Return "tcc and hot=1". The name of a pattern needs no key."""
-    texts = (part["value"] if part["key"] == "pattern" else label_text([part]) for part in label)
-    return " and ".join(texts).replace('"', "")
+    texts = []
+    for part in label:
+        setting = part["value"] if part["key"] == "pattern" else label_text([part])
+        texts.append(setting.replace('"', ""))  # Only TOML needs the quotes.
+    return " and ".join(texts)
 
 
 def _failure_text(column: ColumnSummary) -> str:
@@ -335,7 +371,9 @@ def _failure_text(column: ColumnSummary) -> str:
 
 
 def _listed(names: Sequence[str]) -> str:
-    *others, last = names if len(names) <= MAX_NAMES else [*names[:MAX_NAMES], f"{len(names) - MAX_NAMES} more"]
+    if len(names) > MAX_NAMES:
+        names = [*names[:MAX_NAMES], f"{len(names) - MAX_NAMES} more"]
+    *others, last = names
     return join_nonempty(" and ", ", ".join(others), last)
 
 

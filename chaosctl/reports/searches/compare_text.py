@@ -172,7 +172,15 @@ def label_meanings(document: CompareDocument) -> list[str]:
 
 def has_faults(document: CompareDocument) -> bool:
     """Return whether any variant had a fault. If none had, a picture over time says little."""
-    return any(series["kind"] == "fault" for column in document["columns"] for series in column["over_time"])
+    return any(series["kind"] == "fault" for series in all_series(document))
+
+
+def all_series(document: CompareDocument) -> list[Series]:
+    """Return the series over time of all variants."""
+    series = []
+    for column in document["columns"]:
+        series += column["over_time"]
+    return series
 
 
 def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
@@ -215,8 +223,10 @@ def _clients_note(document: CompareDocument) -> str:
     """Say which kind of clients the variants had."""
     columns = document["columns"]
     kinds = {column["client_kind"] for column in columns} & CLIENT_KINDS.keys()
-    if len(kinds) <= 1:
-        return "".join(f"Measured with {CLIENT_KINDS[kind]}." for kind in kinds)
+    if not kinds:
+        return ""
+    if len(kinds) == 1:
+        return f"Measured with {CLIENT_KINDS[kinds.pop()]}."
     pinned = [label_text(column["label"]) for column in columns if column["client_kind"] == "pinned"]
     return printable(f"Clients are pinned in {'; '.join(pinned)}, and fail over in the other variants.")
 
@@ -400,22 +410,17 @@ MAX_TIMELINE_ROWS = 14
 
 def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> list[str]:
     """Return the variants over one time axis, or nothing if they do not fit the first screen."""
+    if not has_faults(document):
+        return []
     columns = document["columns"]
-    rows_by_column = [[(one["name"], _signs(one, symbols)) for one in column["over_time"]] for column in columns]
-    every_series = [series for column in columns for series in column["over_time"]]
-    faults = {series["name"] for series in every_series if series["kind"] == "fault"}
-    shared = [row for row in rows_by_column[0] if row[0] in faults and all(row in own for own in rows_by_column)]
-    rows = list(shared)
-    for column, own in zip(columns, rows_by_column, strict=True):
-        availability = dict(own).get("availability", "")
-        if len(availability.replace(" ", "")) < MIN_CHART_OPERATIONS:
-            return []
-        rows.append((label_text(column["label"]), availability))
-        rows += [(f"  {name}", signs) for name, signs in own if name != "availability" and (name, signs) not in shared]
+    if any(_measured_windows(column) < MIN_CHART_OPERATIONS for column in columns):
+        return []
 
+    rows = _timeline_rows(columns, symbols)
+    every_series = all_series(document)
     label_width = max(len(printable(label)) for label, _ in rows) + 2
     windows = max(len(series["values"]) for series in every_series)
-    if not faults or len(rows) > MAX_TIMELINE_ROWS or label_width + windows > width:
+    if len(rows) > MAX_TIMELINE_ROWS or label_width + windows > width:
         return []
     lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
     axis = timeline.ticks(timeline.Axis(windows, windows * to_ns(document["window_s"])))
@@ -423,6 +428,36 @@ def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> 
     if any(series["kind"] == "anomaly" for series in every_series):
         key += "  x seen in some seed"
     return ["", key, *lines, " " * label_width + axis]
+
+
+def _measured_windows(column: ColumnSummary) -> int:
+    """Return in how many windows of time the availability of a variant has a value."""
+    for series in column["over_time"]:
+        if series["name"] == "availability":
+            return sum(share is not None for share in series["values"])
+    return 0
+
+
+def _timeline_rows(columns: Sequence[ColumnSummary], symbols: Symbols) -> list[tuple[str, str]]:
+    """Return the label and the signs of each row. A fault that looks the same in all variants has one row, on top."""
+    signs_by_column = []
+    for column in columns:
+        signs_by_column.append({series["name"]: _signs(series, symbols) for series in column["over_time"]})
+
+    shared_faults = {}
+    for series in columns[0]["over_time"]:
+        name = series["name"]
+        signs = signs_by_column[0][name]
+        if series["kind"] == "fault" and all(own.get(name) == signs for own in signs_by_column):
+            shared_faults[name] = signs
+
+    rows = list(shared_faults.items())
+    for column, own in zip(columns, signs_by_column, strict=True):
+        rows.append((label_text(column["label"]), own["availability"]))
+        for name, signs in own.items():
+            if name != "availability" and name not in shared_faults:
+                rows.append((f"  {name}", signs))
+    return rows
 
 
 def _signs(series: Series, symbols: Symbols) -> str:

@@ -20,7 +20,7 @@ from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import compare_text, range_answer
 from chaosctl.reports.searches.range_answer import threshold_name, value_text
 from chaosctl.reports.terminal.parts import wrap_text
-from chaosctl.reports.wording.formatting import format_bound, format_bounds, format_compared, join_nonempty
+from chaosctl.reports.wording.formatting import format_bound, format_bounds, format_compared
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.text import align_table, printable
@@ -31,7 +31,14 @@ USUAL_METRICS = ("availability", "latency-p95")
 PLOT_ROWS = 7
 MAX_PLOT_COLUMNS = 72
 
-PLOT_SIGNS = {"median": "●o", "at least": "▲^", "spread": "│|", "threshold": "╌-", "axis": "│|", "tick": "┤+"}
+PLOT_SIGNS = {
+    "median": ("●", "o"),
+    "at least": ("▲", "^"),
+    "spread": ("│", "|"),
+    "threshold": ("╌", "-"),
+    "axis": ("│", "|"),
+    "tick": ("┤", "+"),
+}
 """Each in Unicode, and in ASCII."""
 
 
@@ -57,10 +64,10 @@ class Plot(NamedTuple):
 
     @property
     def title(self) -> str:
-        threshold = (
-            f"threshold: {format_bounds(self.min, self.max, self.unit, strict=self.strict)}" if self.bounds else ""
-        )
-        return join_nonempty(", ", self.name + " (log scale)" * self.axis.is_logarithmic, threshold)
+        title = axis_title(self.name, self.axis)
+        if self.bounds:
+            title += f", threshold: {format_bounds(self.min, self.max, self.unit, strict=self.strict)}"
+        return title
 
 
 def render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool = False) -> str:
@@ -95,17 +102,26 @@ def plots(document: CompareDocument) -> list[Plot]:
     tried, thresholds = document["range"]["values"], document["range"]["thresholds"]
 
     def plot_of(metric: ComparedMetric, name: str) -> Plot:
-        values = [(each, metric["values"][each["column"]]) for each in tried if each["column"] is not None]
-        return Plot(name, metric["unit"], [(each, value) for each, value in values if value])
+        points = []
+        for each in tried:
+            if each["column"] is None:  # The experiment is not valid with this value.
+                continue
+            if value := metric["values"][each["column"]]:
+                points.append((each, value))
+        return Plot(name, metric["unit"], points)
 
     found = []
     for threshold in thresholds:
         plot = plot_of(threshold, threshold_name(threshold))
         found.append(plot._replace(min=threshold["min"], max=threshold["max"], strict=threshold["strict"]))
-    names = document["named_metrics"] or ([] if thresholds else [*USUAL_METRICS, *document["highlight"]])
-    of_whole_run = {
-        each["metric"]: each for each in document["metrics"] if each["phase"] == "all" and not each["slice"]
-    }
+
+    names = document["named_metrics"]
+    if not names and not thresholds:
+        names = [*USUAL_METRICS, *document["highlight"]]
+    of_whole_run = {}
+    for metric in document["metrics"]:
+        if metric["phase"] == "all" and not metric["slice"]:
+            of_whole_run[metric["metric"]] = metric
     for name in names:
         if name in of_whole_run and all(plot.name != name for plot in found):
             found.append(plot_of(of_whole_run[name], printable(name)))
@@ -116,7 +132,11 @@ def setting_axis(document: CompareDocument) -> tuple[str, Axis]:
     """Return the title and the scale of the varied setting."""
     tried = document["range"]["values"]
     axis = Axis(tried[0]["number"], tried[-1]["number"])
-    return printable(document["range"]["key"]) + " (log scale)" * axis.is_logarithmic, axis
+    return axis_title(printable(document["range"]["key"]), axis), axis
+
+
+def axis_title(name: str, axis: Axis) -> str:
+    return f"{name} (log scale)" if axis.is_logarithmic else name
 
 
 def spaced_ticks(document: CompareDocument, length: float, char_width: float) -> list[tuple[float, str]]:
@@ -221,4 +241,5 @@ def _plot_legend(document: CompareDocument, symbols: Symbols) -> str:
 
 
 def _sign(name: str, symbols: Symbols) -> str:
-    return PLOT_SIGNS[name][symbols is not UNICODE]
+    in_unicode, in_ascii = PLOT_SIGNS[name]
+    return in_unicode if symbols is UNICODE else in_ascii

@@ -12,7 +12,7 @@ downtime. This module only puts them into rows.
 from collections.abc import Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.findings import CheckResult, Verdict
+from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
@@ -174,7 +174,8 @@ def fault_row_without_harm(run: StoredRun) -> Row:
     """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
     if cut := fatal_last_power_cut(run.recording):
         return Row(FAULT, printable(f"a power cut of {abbreviate(list(cut.nodes))} after the final reads"))
-    for _harm, cause in distinct_causes(run):
+    if causes := distinct_causes(run):
+        _harm, cause = causes[0]
         return _fault_row(run.recording, cause)
     return _fault_row(run.recording, Cause(tuple(_behind_threshold(run))))
 
@@ -219,9 +220,13 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
         return [fault for cause in causes for fault in cause.faults]
 
     # No fault is to blame for a limit that the system had missed before them.
-    before = overall_value(run, missed.metric, "before")
+    return () if _was_missed_before_faults(run, missed) else faults
+
+
+def _was_missed_before_faults(run: StoredRun, threshold: ThresholdResult) -> bool:
+    before = overall_value(run, threshold.metric, "before")
     if before is None or before.value is None:
-        return faults
-    was_too_low = missed.min is not None and before.value < missed.min
-    was_too_high = missed.max is not None and before.value > missed.max
-    return () if was_too_low or was_too_high else faults
+        return False
+    was_too_low = threshold.min is not None and before.value < threshold.min
+    was_too_high = threshold.max is not None and before.value > threshold.max
+    return was_too_low or was_too_high

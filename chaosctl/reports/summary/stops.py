@@ -18,21 +18,27 @@ from chaosctl.support.units import to_ns
 
 def deployment_rows(run: StoredRun) -> list[Row]:
     """Return what it cost the clients that nodes were stopped cleanly, one at a time."""
-    steps = [step for step, _stop in _clean_stops(run.recording) if len(step.faults[0].row.targets) == 1]
+    spans, nodes, fault_names = [], set(), set()
+    for step, _stop in _clean_stops(run.recording):
+        fault = step.faults[0]
+        if len(fault.row.targets) == 1:
+            spans.append((fault.start_ns, step.end.time))
+            nodes.add(fault.row.targets[0])
+            fault_names.add(step.end.fault)
+
     calls = []
     for call in workload_calls(run.recording):
-        if any(step.faults[0].start_ns <= call.ended_ns and call.due_ns < step.end.time for step in steps):
+        if any(start_ns <= call.ended_ns and call.due_ns < end_ns for start_ns, end_ns in spans):
             calls.append(call)
     if not calls or not run.metrics:
         return []
 
     failed_count = sum(not call.is_in_time for call in calls)
-    names = {step.end.fault for step in steps}
-    downtimes = [value for value in run.metrics.values_of("downtime") if value.fault in names]
+    downtimes = [value for value in run.metrics.values_of("downtime") if value.fault in fault_names]
     note = ""
     if downtimes:
-        note = "downtime " + number_text(run, "downtime", max(downtimes, key=lambda value: value.value or 0))
-    nodes = {step.faults[0].row.targets[0] for step in steps}
+        longest = max(downtimes, key=lambda downtime: downtime.value or 0)
+        note = "downtime " + number_text(run, "downtime", longest)
     restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
     return [Row("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
 

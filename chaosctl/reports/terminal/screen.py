@@ -75,13 +75,20 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
         if summary.verdict == "fail":
             limit = max(limit, MIN_OUTLINE_ROWS)
         return Group("", parts.outline_block(outline, outline.shortened(limit), symbols, width), "")
-    diagram = summary.diagram if summary.verdict == "fail" else None
-    if diagram and isinstance(last := diagram.steps[-1], Note) and last.kind == "violation":
-        steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
-        return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
+
+    if summary.verdict == "fail" and (diagram := summary.diagram):
+        last = diagram.steps[-1]
+        if isinstance(last, Note) and last.kind == "violation":
+            steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
+            return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
+
     if (episodes := summary.episodes) and len(episodes.shown) > MIN_TIMELINE_ROWS:
         return Group("", parts.steps_table(episodes.table(summary.run.recording, limit)), "")
 
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
-    facts = [fact for fact in summary.facts if not fact.is_detail or (fact.kind == "leads" and fact.time_ns > since_ns)]
+    facts = []
+    for fact in summary.facts:
+        is_takeover = fact.kind == "leads" and fact.time_ns > since_ns
+        if is_takeover or not fact.is_detail:
+            facts.append(fact)
     return Group(parts.facts_table(fact_rows(summary.run, facts or summary.facts, limit), width), "")

@@ -94,21 +94,30 @@ def format_measured(
     low, high = measured.bounds or (measured.value, 0)
     value = low if measured.is_lower_bound else measured.value
     if isinstance(measured, MeasuredValue):
-        precision_s, limits = measured.extra.get("precision_s", 0), []
-    else:
-        limits = [limit for limit in (measured.min, measured.max) if limit not in (None, value)]
+        precision_s = measured.extra.get("precision_s", 0)
+    text = _measured_digits(value, measured, unit, precision_s)
 
-    def digits(number: float) -> str:
-        if unit == "share" and measured.samples <= FEW_SAMPLES and not 0 < number < 0.01:
-            return f"{_percent_rounded_down(number, decimals=0):g} %"
-        if unit == "s" and number:  # Never in ms, because times stand in a column. One with bounds is less precise.
-            return f"{number:.2f} s" if measured.bounds or precision_s >= 0.01 else f"{number:.3f} s"
-        return format_rounded(number, unit)
+    if isinstance(measured, ThresholdResult):
+        for limit in (measured.min, measured.max):
+            if limit is None or limit == value:
+                continue
+            if _measured_digits(limit, measured, unit, precision_s) == text:
+                relation = "more" if value > limit else "less"
+                return f"{relation} than {format_bound(limit, unit)}"
+    if measured.is_lower_bound:
+        return f"{at_least} {text}"
+    return with_bounds(text, value, high)
 
-    for limit in limits:
-        if limit is not None and digits(limit) == digits(value):
-            return f"{'more' if value > limit else 'less'} than {format_bound(limit, unit)}"
-    return f"{at_least} {digits(value)}" if measured.is_lower_bound else with_bounds(digits(value), value, high)
+
+def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, unit: str, precision_s: float) -> str:
+    """Format a number with as many digits as this measurement supports."""
+    would_look_like_zero = 0 < number < 0.01
+    if unit == "share" and measured.samples <= FEW_SAMPLES and not would_look_like_zero:
+        return f"{_percent_rounded_down(number, decimals=0):g} %"
+    if unit == "s" and number:  # Never in ms, because times stand in a column.
+        is_rough = bool(measured.bounds) or precision_s >= 0.01
+        return f"{number:.2f} s" if is_rough else f"{number:.3f} s"
+    return format_rounded(number, unit)
 
 
 def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
@@ -142,8 +151,11 @@ def range_text(measured: MeasuredValue | ThresholdResult) -> str:
     matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
     if isinstance(measured, ThresholdResult):
         for limit in (measured.min, measured.max):
-            matters |= limit is not None and low < limit < high
-    return f"{math.floor(100 * low) / 100:.2f} to {math.ceil(100 * high) / 100:.2f} s" if matters else ""
+            if limit is not None and low < limit < high:
+                matters = True
+    if not matters:
+        return ""
+    return f"{math.floor(100 * low) / 100:.2f} to {math.ceil(100 * high) / 100:.2f} s"
 
 
 def slice_label(name: str, *, has_quorum: bool) -> str:
