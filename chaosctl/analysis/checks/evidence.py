@@ -43,6 +43,7 @@ def timed_evidence(text: str, time_ns: int, suffix: str = "", **rows: Unpack[Cit
     """Return evidence that reads "TEXT at 1.250 s", followed by `suffix`."""
     # A table shows the time in a column of its own, and so uses a second text without it. For a time before 0 we leave
     # that text empty. The table then uses the full text, which explains the negative time with "during the start".
+    # `text` may end with the comma that closes an aside, which is needed only if the time follows.
     untimed = f"{text}{suffix}".rstrip(",") if time_ns >= 0 else ""
     return Evidence(f"{text} {at_time(time_ns)}{suffix}", time_ns=time_ns, untimed_text=untimed, **rows)
 
@@ -64,7 +65,19 @@ def operation_evidence(operation: Operation, text: str) -> Evidence:
 
 def at_time(time_ns: int) -> str:
     """Format a time as "at 1.250 s". Before time 0, the nodes are still starting."""
-    return f"at {time_ns / NS_PER_S:.3f} s" if time_ns >= 0 else "during the start"
+    if time_ns < 0:
+        return time_text(time_ns)
+    return f"at {time_text(time_ns)}"
+
+
+def time_text(time_ns: int) -> str:
+    """Format a time as "1.250 s", or as "during the start" if it is negative."""
+    return f"{time_ns / NS_PER_S:.3f} s" if time_ns >= 0 else "during the start"
+
+
+def with_full_stop(text: str) -> str:
+    """Return a text with a full stop. This is for what a user or an exception wrote, which may have one already."""
+    return text if text.endswith(".") else f"{text}."
 
 
 def client_name(operation: Operation) -> str:

@@ -15,13 +15,15 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 
+from msgspec.structs import asdict, replace
+
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.event_types.runner import NeverAsked
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 from chaosctl.support.user_code import is_user_file
@@ -37,8 +39,6 @@ ENOUGH_OPERATIONS = 200
 
 MOSTLY = 0.9
 """If this share of the failures coincides with faults, the advice is about the faults."""
-
-REMOVE_CHECK_ADVICE = "Remove this check from expect.checks."
 
 MAX_ERROR_CHARS = 200
 """How much of a node's error message a reason quotes."""
@@ -85,9 +85,22 @@ def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult
     return _untested_with_advice(recording, why, f'Set settle = "{math.ceil(EXTENSION_FACTOR * settle_s)}s".', counts)
 
 
+class NotApplicable(CheckResult, frozen=True):
+    """An unknown result that still lacks its advice, because a check does not know whether the user has chosen it."""
+
+    def with_advice(self, *, is_removable: bool) -> CheckResult:
+        """Return an ordinary result, which advises to remove the check if the user can do that."""
+        result = CheckResult(**asdict(self))
+        if is_removable:
+            return replace(result, why=f"{self.why} Remove this check from expect.checks.")
+        return result
+
+
 def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the check does not fit this system or workload."""
-    return _untested_with_advice(recording, why, REMOVE_CHECK_ADVICE, counts)
+    if not _can_advice_help(recording):
+        return untested(why, **counts)
+    return NotApplicable(Verdict.UNKNOWN, why, counts=counts)
 
 
 # Sentences for the reasons of checks and runs.
@@ -189,10 +202,14 @@ def unmatched_answers_clause(recording: Recording) -> str:
 
 def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
     """Return an unknown result, with the advice only if a change to the experiment file can help."""
-    is_imported = not recording.info.workload  # Another tool recorded the history, so there is no experiment file.
-    was_interrupted = not recording.complete  # The same experiment may give a result if it runs to its end.
-    if is_imported or was_interrupted:
+    if not _can_advice_help(recording):
         return untested(why, **counts)
-    if advice != REMOVE_CHECK_ADVICE and any(overload.is_lasting for overload in overloads_of(recording)):
+    if any(overload.is_lasting for overload in overloads_of(recording)):
         advice = capacity_advice(recording)  # More time and more operations do not help an overloaded system.
     return untested(f"{why} {advice}", **counts)
+
+
+def _can_advice_help(recording: Recording) -> bool:
+    is_imported = not recording.info.workload  # Another tool recorded the history, so there is no experiment file.
+    was_interrupted = not recording.complete  # The same experiment may give a result if it runs to its end.
+    return not (is_imported or was_interrupted)

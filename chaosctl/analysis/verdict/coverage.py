@@ -116,9 +116,11 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
         untested_gaps = [CoverageGap(OVERLOADED, overload)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
-        untested_gaps += _gaps("unsteady", why_not_steady(recording) if recording.info.is_stepwise else ())
+        if recording.info.is_stepwise:
+            untested_gaps += _gaps("unsteady", why_not_steady(recording))
     else:
-        untested_gaps += [*_gaps_of_ineffective_faults(recording), *_gaps("unsteady", why_not_steady(recording))]
+        untested_gaps += _gaps_of_ineffective_faults(recording)
+        untested_gaps += _gaps("unsteady", why_not_steady(recording))
         untested_gaps += _gaps("no-change", (f"{change.text}." for change in failed_changes(recording)))
     if is_stopped:
         untested_gaps = []
@@ -154,10 +156,13 @@ def was_stopped(recording: Recording) -> bool:
 
 def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
     """Return whether chaosctl has drawn this action together with a partition, in which it need not succeed."""
-    return recording.info.has_drawn_faults and any(
-        isinstance(step.faults[0].row.fault, Partition) and step.faults[0].start_ns <= failure.time <= step.end.time
-        for step in recorded_steps(recording)
-    )
+    if not recording.info.has_drawn_faults:
+        return False
+    for step in recorded_steps(recording):
+        first = step.faults[0]
+        if isinstance(first.row.fault, Partition) and first.start_ns <= failure.time <= step.end.time:
+            return True
+    return False
 
 
 def _delays_may_explain_gaps(recording: Recording) -> bool:
@@ -193,36 +198,58 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
     or messages it `touched`. A fault that could not start has a row "never" instead.
     """
-    any_applied = any(row.phase == "applied" for row in recording.faults)
+    applied = [row for row in recording.faults if row.phase == "applied"]
+    disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
     any_effect = any(row.touched for row in recording.faults)
-    disk_faults = {
-        row.name for row in recording.faults if row.phase == "applied" and _is_for_calls(recording, row.fault)
-    }
-    if not recording.info.sees_messages and any_applied and not any_effect and not disk_faults:
+    if not recording.info.sees_messages and applied and not any_effect and not disk_faults:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
         return
 
-    not_tried = {event.fault for event in events_of(recording, NotTried)}  # The report says so.
+    for name, rows in _rows_by_tried_fault(recording).items():
+        if not any(row.phase == "applied" for row in rows):
+            yield CoverageGap(f"not-started/{name}", _describe_missed_start(recording, rows))
+        elif why := _describe_missed_effect(recording, rows, needs_disk_calls=name in disk_faults):
+            yield CoverageGap(f"no-effect/{name}", why)
+
+
+def _rows_by_tried_fault(recording: Recording) -> dict[str, list[FaultRow]]:
+    """Return the rows of each fault by its name, without the disk faults that the report lists as not tried."""
+    not_tried = {event.fault for event in events_of(recording, NotTried)}
     rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
-        if not (isinstance(row.fault, Disk) and row.name in not_tried):
-            rows_by_fault[row.name].append(row)
-    for name, rows in rows_by_fault.items():
-        has_started = any(row.phase == "applied" for row in rows)
-        had_effect = any(row.touched for row in rows if row.phase == "healed")
-        if not has_started:
-            why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
-            advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
-            text = f'Fault "{name}" did not start: {why}.' + (f" {advice}." if recording.complete else "")
-            yield CoverageGap(f"not-started/{name}", text)
-        elif why := _why_no_damage(recording, rows):
-            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" damaged no file{why}.')
-        elif not had_effect and isinstance(disk := rows[0].fault, Disk) and name in disk_faults:
-            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" had no effect: {MISSED_CALLS[disk.mode]}.')
-        elif not had_effect and not _is_excused_from_effect(recording, rows):
-            yield CoverageGap(f"no-effect/{name}", f'Fault "{name}" had no effect: {_why_no_effect(recording, rows)}.')
+        if isinstance(row.fault, Disk) and row.name in not_tried:
+            continue
+        rows_by_fault[row.name].append(row)
+    return rows_by_fault
+
+
+def _describe_missed_start(recording: Recording, rows: list[FaultRow]) -> str:
+    """Return why the fault of these rows never started, with advice unless the run was cut short."""
+    reasons = [row.why for row in rows if row.phase == "never" and row.why]
+    why = reasons[0] if reasons else "its time did not come"
+    text = f'Fault "{rows[0].name}" did not start: {why}.'
+    if not recording.complete:
+        return text
+    for words, advice in START_ADVICE.items():
+        if words in why:
+            return f"{text} {advice}."
+    return f"{text} Change its time or target."
+
+
+def _describe_missed_effect(recording: Recording, rows: list[FaultRow], *, needs_disk_calls: bool) -> str | None:
+    """Return why a fault that started has tested nothing, or None if it had an effect or needs none."""
+    name, fault = rows[0].name, rows[0].fault
+    if why := _why_no_damage(recording, rows):
+        return f'Fault "{name}" damaged no file{why}.'
+    if any(row.touched for row in rows if row.phase == "healed"):
+        return None
+    if isinstance(fault, Disk) and needs_disk_calls:
+        return f'Fault "{name}" had no effect: {MISSED_CALLS[fault.mode]}.'
+    if _is_excused_from_effect(recording, rows):
+        return None
+    return f'Fault "{name}" had no effect: {_why_no_effect(recording, rows)}.'
 
 
 def _why_no_effect(recording: Recording, rows: list[FaultRow]) -> str:
@@ -256,7 +283,7 @@ def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
     return f": {spared.node} had stored nothing in {{data}}. Let the program keep its files there, or crash it later"
 
 
-def _is_for_calls(recording: Recording, fault: Fault) -> bool:
+def _needs_disk_calls(recording: Recording, fault: Fault) -> bool:
     """Return whether a fault has an effect only if its target uses the disk."""
     return isinstance(fault, Disk) and (fault.mode == "slow" or recording.info.subject_kind != "pattern")
 
@@ -309,9 +336,11 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
     if not (faults and may_pause) or any(row.phase == "armed" for row in recording.faults):
         return
     calls = calls_of(recording)
-    if not any(call.due_ns <= fault.end_ns and fault.start_ns <= call.ended_ns for fault in faults for call in calls):
-        other_way = ", or use `chaosctl explore`" if events_of(recording, ScenarioLearned) else ""
-        yield f"No request was under way during any fault. Raise {load_key(recording)}{other_way}."
+    for fault in faults:
+        if any(call.due_ns <= fault.end_ns and fault.start_ns <= call.ended_ns for call in calls):
+            return
+    alternative = ", or use `chaosctl explore`" if events_of(recording, ScenarioLearned) else ""
+    yield f"No request was under way during any fault. Raise {load_key(recording)}{alternative}."
 
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:

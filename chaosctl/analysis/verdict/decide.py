@@ -9,21 +9,22 @@ and is as expected if every check that it names in `expect.violates` has failed.
 The verdict comes with one sentence that explains it, and with a remark if a busy machine disturbed the run.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Check, Timing, harm_of, timing_of
+from chaosctl.analysis.checks.evidence import with_full_stop
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
+from chaosctl.analysis.verdict.advice import NotApplicable, not_applicable
 from chaosctl.analysis.verdict.blame import with_blamed_fault
-from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps, was_stopped
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, CoverageGap, coverage_gaps, was_stopped
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.overload import OVERLOADED
@@ -45,48 +46,34 @@ def judge(
 
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
-    is_stopped = was_stopped(recording)
-    if recording.info.is_counterexample:
-        checks, thresholds, gaps = _judge_counterexample(recording, expect, check_names), [], []
-    else:
-        checks = _judge_checks(recording, expect, check_names)
-        thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-        gaps = coverage_gaps(recording, is_drawn=recording.info.has_drawn_faults, is_stopped=is_stopped)
-    if is_stopped:
-        checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
-        # A threshold is about the whole run, whose rest could have met or missed it.
-        thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
-    elif recording.info.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
-        thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
-    # A doubt is a reason why the run may have tested nothing.
-    doubts = [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
-    if not checks and not thresholds:
-        text = "Nothing was checked. Name checks or thresholds in [expect]."
-        doubts.insert(0, _Reason(text, cause="nothing-checked"))
-    misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
-    if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
-        doubts.append(_Reason(busy, busy, BUSY_MACHINE))
+    checks, thresholds, gaps = _collect_results(recording, expect, check_names, metrics)
+    doubts = _doubts(recording, expect, checks, thresholds, gaps)
 
     verdicts = [check.result for check in checks.values()] + [threshold.result for threshold in thresholds]
-    verdict = Verdict.worst([*verdicts, Verdict.UNKNOWN if doubts else Verdict.PASS])
+    if doubts:
+        verdicts.append(Verdict.UNKNOWN)
+    verdict = Verdict.worst(verdicts)
 
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     if verdict is Verdict.UNKNOWN:
         doubts = _with_overriding_reason(doubts, recording, ordered_checks)
     reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
-    exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
-    if is_stopped and (verdict is Verdict.UNKNOWN or exit_code is ExitCode.UNKNOWN):
-        exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
 
-    # A delay that is too brief to disturb the run may still have left one result unknown.
-    explanations = [each.disturbance for results in (doubts, checks.values(), thresholds) for each in results]
-    disturbance = describe_disturbance(recording) or next(filter(None, explanations), "")
+    exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
+    is_undecided = verdict is Verdict.UNKNOWN or exit_code is ExitCode.UNKNOWN
+    if is_undecided and was_stopped(recording):
+        exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
+    why = reason.text
+    if remark.text:
+        why = f"{with_full_stop(reason.text)} {remark.text}"  # The reason may come from the user's own check.
+
+    disturbance = _disturbance(recording, [*doubts, *checks.values(), *thresholds])
     return VerdictDocument(
         verdict=verdict,
         expected=Verdict(expect.verdict),
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
-        why=f"{reason.text.removesuffix('.')}. {remark.text}" if remark.text else reason.text,
+        why=why,
         cause=reason.cause,
         reasons=[doubt.text for doubt in doubts],
         checks=checks,
@@ -108,15 +95,37 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
 
 def skipped_checks(recording: Recording) -> dict[str, str]:
     """Return the optional checks whose needs the recording does not meet, each with the reason."""
-    return {
-        name: unknown.why.removesuffix(f" {REMOVE_CHECK_ADVICE}")
-        for name in recording.info.optional_checks
-        for need in load_check(name).needs
-        if (unknown := need.unmet_in(recording))
-    }
+    skipped = {}
+    for name in recording.info.optional_checks:
+        for need in load_check(name).needs:
+            if unknown := need.unmet_in(recording):
+                skipped[name] = unknown.why
+    return skipped
 
 
 # Running the checks.
+
+
+def _collect_results(
+    recording: Recording, expect: ExpectTable, check_names: Sequence[str], metrics: RunMetrics
+) -> tuple[dict[str, CheckResult], list[ThresholdResult], list[CoverageGap]]:
+    """Return the three things that go into the verdict. What this run cannot decide is unknown in them."""
+    is_stopped = was_stopped(recording)
+    if recording.info.is_counterexample:
+        checks = _judge_counterexample(recording, expect, check_names)
+        thresholds, gaps = [], []
+    else:
+        checks = _judge_checks(recording, expect, check_names)
+        thresholds = judge_thresholds(expect.thresholds, metrics, recording)
+        gaps = coverage_gaps(recording, is_drawn=recording.info.has_drawn_faults, is_stopped=is_stopped)
+
+    if is_stopped:
+        checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
+        # A threshold is about the whole run, whose rest could have met or missed it.
+        thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
+    elif recording.info.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
+        thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
+    return checks, thresholds, gaps
 
 
 def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequence[str]) -> dict[str, CheckResult]:
@@ -126,16 +135,16 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
     has to change the experiment only once.
     """
     skipped = skipped_checks(recording)
-    names = dict.fromkeys([*(name for name in (*check_names, *expect.checks) if name not in skipped), *expect.violates])
+    applicable = [name for name in (*check_names, *expect.checks) if name not in skipped]
+    names = dict.fromkeys([*applicable, *expect.violates])
     checks = {}
     with garbage_collector.paused():
         for number, name in enumerate(names, 1):
+            is_removable = name in expect.checks  # Otherwise the pattern or the workload has chosen it.
             with progress.step(f"Checking {name} ({number} of {len(names)})"):
-                checks[name] = _judge_without_time_advice(name, recording)
+                checks[name] = _judge_without_time_advice(name, recording, is_removable=is_removable)
             if name in expect.violates:
                 checks[name] = _doubt_pass_if_disturbed(checks[name], recording)
-            if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
-                checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
     if any(check.has_exits and check.result is Verdict.FAIL for check in checks.values()):
         return checks  # More time would not bring back a node that has exited.
     enough_for_all_s = time_needed_s(checks.values())
@@ -144,8 +153,10 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     """Return the checks that can find a violation in the beginning of a run whose times are made up."""
-    names = dict.fromkeys([*check_names, *([] if info.tolerates_exits else ["no-exceptions"])])
-    timings = {name: timing_of(load_check(name, pattern=info.pattern)) for name in names}
+    names = list(check_names)
+    if not info.tolerates_exits:
+        names.append("no-exceptions")
+    timings = {name: timing_of(load_check(name, pattern=info.pattern)) for name in dict.fromkeys(names)}
     return [name for name, timing in timings.items() if timing not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
 
 
@@ -171,8 +182,12 @@ def _judge_counterexample(
     return checks
 
 
-def _judge_without_time_advice(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
+def _judge_without_time_advice(
+    name: str, recording: Recording, model: Model | None = None, *, is_removable: bool = True
+) -> CheckResult:
     result = run_check(name, load_check(name, model, pattern=recording.info.pattern), recording)
+    if isinstance(result, NotApplicable):
+        return result.with_advice(is_removable=is_removable)
     # If the check misses something that may still happen, it fails only if the system had enough time.
     return with_blamed_fault(decide_overdue(result, recording), recording)
 
@@ -236,6 +251,36 @@ def _reason_from(label: str, result: CheckResult | ThresholdResult) -> _Reason:
     return _Reason(f"{label}: {result.why}", result.disturbance, cause=label)
 
 
+def _doubts(
+    recording: Recording,
+    expect: ExpectTable,
+    checks: Mapping[str, CheckResult],
+    thresholds: Sequence[ThresholdResult],
+    gaps: Sequence[CoverageGap],
+) -> list[_Reason]:
+    """Return the reasons why the run may have tested nothing. With any of them, it cannot pass."""
+    doubts = []
+    if not checks and not thresholds:
+        doubts.append(_Reason("Nothing was checked. Name checks or thresholds in [expect].", cause="nothing-checked"))
+    doubts += [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
+
+    misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
+    if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
+        doubts.append(_Reason(busy, disturbance=busy, cause=BUSY_MACHINE))
+    return doubts
+
+
+def _disturbance(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:
+    """Return how a busy machine disturbed the run, or "" if it did not."""
+    if disturbance := describe_disturbance(recording):
+        return disturbance
+    # A delay that is too brief to disturb the run may still have left one result unknown.
+    for result in results:
+        if result.disturbance:
+            return result.disturbance
+    return ""
+
+
 def _with_overriding_reason(
     doubts: list[_Reason], recording: Recording, checks: Mapping[str, CheckResult]
 ) -> list[_Reason]:
@@ -245,7 +290,8 @@ def _with_overriding_reason(
             # The check found what may be a bug, but the run could not prove it. No other reason may hide that.
             # Only an overload comes before it, as its likely cause.
             overloads = [doubt for doubt in doubts if doubt.cause == OVERLOADED]
-            return [*overloads, _reason_from(name, check), *(doubt for doubt in doubts if doubt not in overloads)]
+            others = [doubt for doubt in doubts if doubt.cause != OVERLOADED]
+            return [*overloads, _reason_from(name, check), *others]
     advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
         return [_Reason(advice, cause="short-timeouts"), *doubts]
@@ -295,15 +341,18 @@ def _compare_with_expectation(
     if expected is not Verdict.FAIL:
         return exit_code_for(verdict, expected), _Reason("")
 
+    def with_result(result: Verdict, names: Iterable[str]) -> list[str]:
+        return [name for name in names if checks[name].result is result]
+
     # A failure is expected: some check must have failed, and so must each one that the experiment names.
-    failed = [name for name, check in checks.items() if check.result is Verdict.FAIL]
+    failed = with_result(Verdict.FAIL, checks)
     if not failed:
         # A missed threshold also makes the verdict `fail`, but it is not the failure that the experiment expects.
         exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
         return exit_code, _Reason("A failure was expected.")
-    if wrongly_passed := [name for name in expect.violates if checks[name].result is Verdict.PASS]:
+    if wrongly_passed := with_result(Verdict.PASS, expect.violates):
         return ExitCode.REGRESSED, _Reason(f"{', '.join(wrongly_passed)} should have failed, but did not.")
-    if undecided := [name for name in expect.violates if checks[name].result is Verdict.UNKNOWN]:
+    if undecided := with_result(Verdict.UNKNOWN, expect.violates):
         return ExitCode.UNKNOWN, _reason_from(f"{undecided[0]} should have failed too", checks[undecided[0]])
 
     # The checks failed as expected. The thresholds must still be met.
@@ -312,6 +361,8 @@ def _compare_with_expectation(
     if expect.violates and also_failed:
         sentences.append(f"Also failed: {', '.join(also_failed)}.")
     threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
-    if threshold_verdict is not Verdict.PASS:
-        sentences.append(f"A threshold {'was not met' if threshold_verdict is Verdict.FAIL else 'has no result'}.")
+    if threshold_verdict is Verdict.FAIL:
+        sentences.append("A threshold was not met.")
+    elif threshold_verdict is Verdict.UNKNOWN:
+        sentences.append("A threshold has no result.")
     return exit_code_for(threshold_verdict, expected=Verdict.PASS), _Reason(" ".join(sentences))

@@ -12,9 +12,10 @@ missed because the system did too well, as when an experiment demands an outage 
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
+from itertools import chain
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import at_time, count_text
+from chaosctl.analysis.checks.evidence import at_time, count_text, time_text
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.files.findings import Evidence, ThresholdResult
 from chaosctl.analysis.history.phases import AFTER, ALL, FaultPeriod
@@ -31,7 +32,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.support.units import NS_PER_MS
 
 MAX_GROUPS = 3
-"""Ways of ending that get a sentence each."""
+"""So many outcomes, such as a timeout or a certain error, get a sentence each."""
 
 MAX_NAMES = 5
 """A sentence counts the nodes if there are more than this."""
@@ -95,7 +96,8 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
     demand = demand_of(recording)
     # Unlike a share, the count for the whole run includes the grace period.
     slices = [selection, selection._replace(phase=AFTER)] if selection.phase == ALL else [selection]
-    due = _distinct([sample.call for each in slices for sample in demand.by_slice.get(each, [])])
+    samples = chain.from_iterable(demand.by_slice.get(each, []) for each in slices)
+    due = _distinct([sample.call for sample in samples])
     calls = [call for call in due if demand.result_of(call) == threshold.type]
     return _Missed(calls, f'{len(calls)} of {count_text(len(due), "operation")} ended as "{threshold.type}"')
 
@@ -103,12 +105,16 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
 def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
     longest = max(outages_of(recording).select(selection, threshold.fault or ""), key=lambda gap: gap.seconds)
     calls = [call for call in longest.missed if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
-    claim = f"In the longest outage, {count_text(len(calls), f'{longest.f} operation'.lstrip())} failed or waited"
+    noun = f"{longest.f} operation" if longest.f else "operation"
+    claim = f"In the longest outage, {count_text(len(calls), noun)} failed or waited"
     return _Missed(calls, claim) if _is_too_high(threshold) else None
 
 
 def _after_faults(threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed | None:
-    calls = _distinct([call for gap in recoveries_of(recording) for call in gap.missed if call.due_ns >= gap.start_ns])
+    missed = []
+    for gap in recoveries_of(recording):
+        missed += [call for call in gap.missed if call.due_ns >= gap.start_ns]
+    calls = _distinct(missed)
     claim = f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung"
     return _Missed(calls, claim) if _is_too_high(threshold) else None
 
@@ -167,34 +173,47 @@ def _share(calls: Sequence[Call], selection: Slice, recording: Recording) -> str
 def _ending(call: Call, demand: Demand) -> str:
     """Return how an operation ended, in words that fit one operation as well as several."""
     if call.error == NOT_SENT:
-        return f"never left the client ({(call.last.error or [''])[-1]})"
+        detail = call.last.error[-1] if call.last.error else ""
+        return f"never left the client ({detail})"
     if call.has_timed_out:
         return "timed out"
     result = demand.result_of(call)
     if result in ("fail", "info", "refused") and call.error:
         return f'failed with "{call.error}"'
-    when = {"after-fault": " only after the fault", "late": " after the timeout"}.get(result, "")
-    return f"got an answer{when}"
+    if result == "after-fault":
+        return "got an answer only after the fault"
+    if result == "late":
+        return "got an answer after the timeout"
+    return "got an answer"
 
 
 def _describe_group(ending: str, calls: Sequence[Call], demand: Demand) -> Evidence:
     """Describe operations that ended alike, in the order in which they were due. It cites the middle one."""
     homes = {call.home for call in calls}
-    asked = {node for call in calls for node in call.nodes}
-    is_each_at_home = all(call.nodes == {call.home} for call in calls)
-    whom = "their own nodes" if len(homes) > 1 and is_each_at_home else _names(asked)
-    states = {_state_of_asked_node(call, demand.phases.faults) for call in calls}
-    if len(states) == 1 and (state := states.pop()):
-        whom += f", which {'was' if len(asked) == 1 else 'were'} {state},"
-
-    first, last = at_time(calls[0].due_ns), at_time(calls[-1].due_ns)
-    when = first if first == last else f"from {first.removeprefix('at ')} to {last.removeprefix('at ')}"
+    whom = _describe_asked_nodes(calls, demand.phases.faults)
+    first, last = time_text(calls[0].due_ns), time_text(calls[-1].due_ns)
+    when = at_time(calls[0].due_ns) if first == last else f"from {first} to {last}"
     if calls[0].is_answered:
         ending += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
     verb = "were to ask" if calls[0].error == NOT_SENT else "asked"
     text = f"{len(calls)} {ending}: clients of {_names(homes)} {verb} {whom} {when}."
     typical = calls[len(calls) // 2]  # The first is often a special case, which the fault caught under way.
     return Evidence(text, operations=(typical.invoked.index,))
+
+
+def _describe_asked_nodes(calls: Sequence[Call], faults: Sequence[FaultPeriod]) -> str:
+    """Name the nodes that these operations asked, with their state if all found the same: "n2, which was down,"."""
+    asked = set(chain.from_iterable(call.nodes for call in calls))
+    is_each_at_home = all(call.nodes == {call.home} for call in calls)
+    whom = _names(asked)
+    if is_each_at_home and len(asked) > 1:
+        whom = "their own nodes"
+
+    state, *other_states = {_state_of_asked_node(call, faults) for call in calls}
+    if other_states or not state:
+        return whom
+    verb = "was" if len(asked) == 1 else "were"
+    return f"{whom}, which {verb} {state},"
 
 
 def _state_of_asked_node(call: Call, faults: Sequence[FaultPeriod]) -> str:

@@ -12,7 +12,7 @@ before the first fault, and in a stepwise run from each recovery to the next fau
 holds for every subject, because a disk, a link or a lock may be its limit, and their queues are not recorded.
 """
 
-from itertools import product
+from collections import Counter
 from statistics import correlation, linear_regression, mean
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -106,16 +106,23 @@ def describe_backlog(recording: Recording) -> str:
     calls, fastest_ns = workload_calls(recording), _fastest_ns(recording)
     _, fault_ns = _calm_spans(recording)[0]
     early = [call for call in calls if call.due_ns < fault_ns and call.invoked.f in fastest_ns]
-    lost = [call for call in early if not call.is_in_time and fault_ns < call.ended_ns]
-    stuck_count = sum(fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f] for call in lost)
+    stuck_count = 0
+    for call in early:
+        if call.is_in_time or call.ended_ns <= fault_ns:
+            continue
+        # The fault may be why it was not served, so it counts only if it was already slow when the fault began.
+        if fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f]:
+            stuck_count += 1
     if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)) and not recording.info.is_lossy:
         return f"When the first fault began, {stuck_count} of {len(early)} operations were already overdue."
 
-    # A crash empties a queue, so the time before the first fault also counts by itself.
-    for f, end_ns in product(fastest_ns, (END_OF_TIME, fault_ns)):
-        served = [call for call in calls if call.invoked.f == f and call.outcome == "ok" and call.ended_ns < end_ns]
-        if _is_slowing_down(served):
-            return f'The latency of "{f}" grew steadily, up to {served[-1].latency_ns / NS_PER_MS:.0f} ms.'
+    for f in fastest_ns:
+        successes = [call for call in calls if call.invoked.f == f and call.outcome == "ok"]
+        # A crash empties a queue, so the time before the first fault also counts by itself.
+        for end_ns in (END_OF_TIME, fault_ns):
+            served = [call for call in successes if call.ended_ns < end_ns]
+            if _is_slowing_down(served):
+                return f'The latency of "{f}" grew steadily, up to {served[-1].latency_ns / NS_PER_MS:.0f} ms.'
     return ""
 
 
@@ -155,8 +162,12 @@ def _is_slowing_down(calls: list[Call]) -> bool:
 
 
 def _calm_calls(recording: Recording) -> list[Call]:
-    calls, spans = workload_calls(recording), _calm_spans(recording)
-    return [call for call in calls if any(start <= call.due_ns and call.ended_ns < end for start, end in spans)]
+    spans = _calm_spans(recording)
+    calm = []
+    for call in workload_calls(recording):
+        if any(start_ns <= call.due_ns and call.ended_ns < end_ns for start_ns, end_ns in spans):
+            calm.append(call)
+    return calm
 
 
 def _calm_spans(recording: Recording) -> list[Span]:
@@ -171,8 +182,9 @@ def _calm_spans(recording: Recording) -> list[Span]:
 
 def _best_availability(calls: list[Call]) -> float:
     """Return the availability of the best node. A follower may refuse all that its leader serves."""
-    nodes = {call.node for call in calls}
-    return max(mean(int(call.is_in_time) for call in calls if call.node == node) for node in nodes)
+    sent = Counter(call.node for call in calls)
+    served = Counter(call.node for call in calls if call.is_in_time)
+    return max(served[node] / sent[node] for node in sent)
 
 
 def _fastest_ns(recording: Recording) -> dict[str, int]:

@@ -15,7 +15,7 @@ Other checks look for wrong answers, which a dead system never gives. This one f
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
+from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence, with_full_stop
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.calls import calls_of
@@ -96,7 +96,7 @@ class NoExceptions:
     def judge(self, recording: Recording) -> CheckResult:
         if deaths := events_of(recording, Died):
             first = deaths[0]
-            why = f"{first.node} {first.why.removesuffix('.')}."
+            why = f"{first.node} {with_full_stop(first.why)}"
             return violated(why, timed_evidence(f"{first.node} ended on its own", first.time))
         if not events_of(recording, Started):
             return untested("No node was started.")
