@@ -173,14 +173,14 @@ class LeaderInTheEnd:
         if all(row.role == RUNNER for row in recording.events):  # Only chaosctl itself reported events.
             return not_applicable(recording, "The nodes reported no events.")
 
+        silent = set()  # Leaders that have stopped answering, and so may have stepped down.
+        for term in terms_of(recording):
+            if not term.is_over and known_until_ns(recording, term) < info.end_ns:
+                silent.add(term.node)
         # Each set has the nodes that led at one moment of the window, with the events in which they claimed to.
-        leader_sets = leader_sets_between(recording, info.end_ns - final_window_ns(recording), info.end_ns)
-        silent = {
-            term.node
-            for term in terms_of(recording)
-            if not term.is_over and known_until_ns(recording, term) < info.end_ns
-        }
-        leader_sets = [{node: claim for node, claim in each.items() if node not in silent} for each in leader_sets]
+        leader_sets = []
+        for leaders in leader_sets_between(recording, info.end_ns - final_window_ns(recording), info.end_ns):
+            leader_sets.append({node: claim for node, claim in leaders.items() if node not in silent})
         if any(len(leaders) == 1 for leaders in leader_sets):
             return passed("At the end, one node led.")
 
@@ -209,7 +209,9 @@ class LeaderAgreed:
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
         # The members are all nodes with a role that names leaders, including nodes that have never named one.
-        members = {node for event in events_of(recording, LeaderSeen) for node in recording.info.hosts_of(event.role)}
+        members: set[str] = set()
+        for event in events_of(recording, LeaderSeen):
+            members.update(info.hosts_of(event.role))
         last_answers = {each.node: each for each in events_of(recording, LeaderAnswer) if each.time <= info.end_ns}
         members |= last_answers.keys()
         window_start_ns = info.end_ns - final_window_ns(recording)
@@ -223,20 +225,19 @@ class LeaderAgreed:
             running = members - nodes_down_at(recording, max(view.time_ns, window_start_ns))
             leaders = {view.leader_of(node) for node in running - damaged}
             agree_on_running_leader = len(leaders) == 1 and leaders <= running
-            if agree_on_running_leader:
-                agreed_until_ns = next_view.time_ns if next_view else info.end_ns
-                if agreed_until_ns >= window_start_ns:
-                    return passed(
-                        f"At the end, all running members named {leaders.pop()} as leader.", members=len(running)
-                    )
+            if not agree_on_running_leader:
+                continue
+            agreed_until_ns = next_view.time_ns if next_view else info.end_ns
+            if agreed_until_ns >= window_start_ns:
+                [leader] = leaders
+                return passed(f"At the end, all running members named {leader} as leader.", members=len(running))
 
         final_view = views[-1]
         names = ", ".join(f"{node}: {final_view.leader_of(node) or 'none'}" for node in sorted(members))
         why = f"At the end, the members do not name the same leader ({names})."
-        evidence = [
-            event_evidence(claim, f"named {final_view.leader_of(node)} as leader")
-            for node, claim in final_view.claims.items()
-        ]
+        evidence = []
+        for node, claim in final_view.claims.items():
+            evidence.append(event_evidence(claim, f"named {final_view.leader_of(node)} as leader"))
         uninformed = sorted(last_answers.keys() - final_view.claims.keys() - nodes_down_at(recording, info.end_ns))
         evidence += [event_evidence(last_answers[node], "named no leader") for node in uninformed]
         return overdue(why, *evidence, since_ns=agreed_until_ns, waits_for=info.nodes)

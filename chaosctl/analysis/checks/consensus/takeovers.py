@@ -67,10 +67,13 @@ class LeaderReplaced:
             waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
             why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
             advice = longer_recovery_advice(recording.info.recovery_timeout_ns)
-            rivals = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
-            voters = {*min(rivals or [recording.info.nodes], key=len)}
-            damaged = damaged_nodes(recording, fault.end_ns) & voters - {old_term.node}
-            has_majority = Quorum.more_than_half_of(voters).is_met_by(voters - damaged - {old_term.node})
+            # The voters are the smallest group of nodes that share a role with the old leader.
+            groups = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
+            smallest = min(groups or [recording.info.nodes], key=len)
+            voters = set(smallest)
+            other_voters = voters - {old_term.node}
+            damaged = damaged_nodes(recording, fault.end_ns) & other_voters
+            has_majority = Quorum.more_than_half_of(voters).is_met_by(other_voters - damaged)
             if damaged and not has_majority:
                 result = untested(
                     f"{why} Without {', '.join(sorted(damaged))}, where a file is damaged, the others are no majority. "
@@ -103,39 +106,64 @@ class LeaderStepsDown:
     needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:
-        timeout_ns = recording.info.recovery_timeout_ns
         if not recording.info.has_real_programs:
             return not_applicable(recording, "This check is only for services.")
 
         overlaps = overlaps_of(recording, only_running=True)  # A paused node cannot step down.
         faults = fault_periods(recording, end_of_run_ns(recording))
-        for overlap in overlaps:
-            since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
-            has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
-            # A slow takeover may have used up the time, so the overlap itself must fill half of it.
-            if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
-                claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
-                evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
-                why = f"{_describe(overlap)}, until recovery_timeout was over."
-                return _unless_machine_was_busy(violated(why, *evidence), recording, since_ns, overlap.end_ns)
-
-        for fault, _, _ in leader_failures(recording):
-            # The runner ends this fault early once one leader remains. So the old one was late, or kept coming back.
-            during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
-            is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
-            if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
-                why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
-                return untested(f"{why} {longer_recovery_advice(timeout_ns)}")
-
-        for overlap in overlaps:
-            cause = max(_causes_of(overlap, faults), key=lambda fault: fault.end_ns, default=None)
-            if cause and overlap.start_ns + MAX_UNEXPLAINED_OVERLAP_NS < cause.end_ns <= overlap.end_ns:
-                needed_s = math.ceil((overlap.start_ns - cause.start_ns + timeout_ns + POLLING_MARGIN_NS) / NS_PER_S)
-                return untested(
-                    f"{_describe(overlap)}, and both still led when {cause.row.name} ended. To see whether one steps "
-                    f"down by itself, let that fault last {needed_s} s or more, and raise `duration` to make room."
-                )
+        if finding := _find_lasting_overlap(recording, overlaps, faults):
+            return finding
+        if finding := _find_unsettled_election(recording, overlaps):
+            return finding
+        if finding := _find_overlap_cut_short(recording, overlaps, faults):
+            return finding
         return passed("No overlap of two leaders outlasted recovery_timeout.", overlaps=len(overlaps))
+
+
+def _find_lasting_overlap(
+    recording: Recording, overlaps: Sequence[Overlap], faults: Sequence[FaultPeriod]
+) -> CheckResult | None:
+    """Find two nodes that still led when `recovery_timeout` had passed since their fault began."""
+    timeout_ns = recording.info.recovery_timeout_ns
+    for overlap in overlaps:
+        since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
+        has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
+        # A slow takeover may have used up the time, so the overlap itself must fill half of it.
+        if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
+            claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
+            evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
+            why = f"{_describe(overlap)}, until recovery_timeout was over."
+            return _unless_machine_was_busy(violated(why, *evidence), recording, since_ns, overlap.end_ns)
+    return None
+
+
+def _find_unsettled_election(recording: Recording, overlaps: Sequence[Overlap]) -> CheckResult | None:
+    """Find a fault that waited in vain for a single leader. The result is unknown."""
+    timeout_ns = recording.info.recovery_timeout_ns
+    for fault, _, _ in leader_failures(recording):
+        # The runner ends this fault early once one leader remains. So the old one was late, or kept coming back.
+        during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
+        is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
+        if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
+            why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
+            return untested(f"{why} {longer_recovery_advice(timeout_ns)}")
+    return None
+
+
+def _find_overlap_cut_short(
+    recording: Recording, overlaps: Sequence[Overlap], faults: Sequence[FaultPeriod]
+) -> CheckResult | None:
+    """Find a long overlap that only the end of its fault may have stopped. The result is unknown."""
+    timeout_ns = recording.info.recovery_timeout_ns
+    for overlap in overlaps:
+        cause = max(_causes_of(overlap, faults), key=lambda fault: fault.end_ns, default=None)
+        if cause and overlap.start_ns + MAX_UNEXPLAINED_OVERLAP_NS < cause.end_ns <= overlap.end_ns:
+            needed_s = math.ceil((overlap.start_ns - cause.start_ns + timeout_ns + POLLING_MARGIN_NS) / NS_PER_S)
+            return untested(
+                f"{_describe(overlap)}, and both still led when {cause.row.name} ended. To see whether one steps "
+                f"down by itself, let that fault last {needed_s} s or more, and raise `duration` to make room."
+            )
+    return None
 
 
 def _causes_of(overlap: Overlap, faults: Sequence[FaultPeriod]) -> list[FaultPeriod]:

@@ -28,7 +28,7 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import marks_final_reads, result_of_prefix
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
-from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
@@ -80,20 +80,19 @@ class _LogHistory:
     """The calls of a history by type, with one method for each kind of violation."""
 
     def __init__(self, recording: Recording) -> None:
-        calls = calls_of(recording)
-        self.sends = [call for call in calls if call.invoked.f == "send"]
-        self.acknowledged_sends = [call for call in self.sends if call.outcome == "ok"]
-        self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
+        self.sends = calls_of(recording, "send")
+        self.acknowledged_sends = successful_calls(recording, "send")
+        self.polls = successful_calls(recording, "poll")
         # A commit without an answer may have taken effect, so only the refused ones are left out.
-        self.commits = [call for call in calls if call.invoked.f == "commit_offsets" and call.outcome != "fail"]
-        self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
+        self.commits = [call for call in calls_of(recording, "commit_offsets") if call.outcome != "fail"]
+        self.listings = successful_calls(recording, "list_committed_offsets")
 
         # A history from another tool may not mark its final reads. See `_final_by_node`.
         self.marks_final_reads = marks_final_reads(recording)
         self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
 
-        self.messages = [message for call in (*self.acknowledged_sends, *self.polls) for message in _messages_of(call)]
-        self.first_sightings = _first_sightings(self.messages)
+        self.messages = _messages_of([*self.acknowledged_sends, *self.polls])
+        self.first_shown_by = _first_shown_by(self.messages)
 
     def violations(self) -> Iterator[CheckResult]:
         yield from self._find_invented_messages()
@@ -131,7 +130,7 @@ class _LogHistory:
             sends[key, json_key(value)] = call
 
         for poll in self.polls:
-            for key, offset, value, _ in _messages_of(poll):
+            for key, offset, value, _ in _messages_of([poll]):
                 send = sends.get((key, json_key(value)))
                 if send is None or send.invoked.index > poll.last.index:
                     why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
@@ -158,7 +157,7 @@ class _LogHistory:
 
     def _find_skipped_messages(self) -> Iterator[CheckResult]:
         """Find polls that are out of order, or leave out a message before the last that they return."""
-        known_offsets = {key: sorted(offsets) for key, offsets in self.first_sightings.items()}
+        known_offsets = {key: sorted(offsets) for key, offsets in self.first_shown_by.items()}
         for poll in self.polls:
             for key, entries in poll.result.items():
                 if entries:
@@ -179,11 +178,11 @@ class _LogHistory:
         expected = known_offsets[low:high]
         for offset in sorted(set(expected) - set(offsets)):
             why = f"A poll from offset {start} skipped offset {offset} of log {key}."
-            yield _violation(why, self.first_sightings[key][offset], poll)
+            yield _violation(why, self.first_shown_by[key][offset], poll)
 
     def _find_reordered_messages(self) -> Iterator[CheckResult]:
         """Find a message with a lower offset than one that was acknowledged before it was sent."""
-        for key in self.first_sightings:
+        for key in self.first_shown_by:
             sends = [_sent_message(call) for call in self.acknowledged_sends if call.invoked.value[0] == key]
             by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))
             highest: _Message | None = None  # Among the sends that were acknowledged before the current one began.
@@ -213,7 +212,9 @@ class _LogHistory:
 
     def _find_invented_commits(self) -> Iterator[CheckResult]:
         """Find a listed offset that no client had committed."""
-        committed = {position for commit in self.commits for position in commit.invoked.value.items()}
+        committed: set[tuple[LogKey, int]] = set()
+        for commit in self.commits:
+            committed.update(commit.invoked.value.items())
         for listing in self.listings:
             for key, offset in listing.result.items():
                 if (key, offset) not in committed:
@@ -262,21 +263,23 @@ class _LogHistory:
         return by_node
 
 
-def _first_sightings(messages: list[_Message]) -> dict[LogKey, dict[int, Call]]:
+def _first_shown_by(messages: list[_Message]) -> dict[LogKey, dict[int, Call]]:
     """Return, by key and offset, the first call that showed a message there."""
-    sightings: dict[LogKey, dict[int, Call]] = defaultdict(dict)
+    first_calls: dict[LogKey, dict[int, Call]] = defaultdict(dict)
     for message in sorted(messages, key=lambda message: message.call.last.index):
-        sightings[message.key].setdefault(message.offset, message.call)
-    return sightings
+        first_calls[message.key].setdefault(message.offset, message.call)
+    return first_calls
 
 
-def _messages_of(call: Call) -> list[_Message]:
-    """Return the messages that a successful send or poll shows."""
-    if call.invoked.f == "send":
-        return [_sent_message(call)]
+def _messages_of(calls: list[Call]) -> list[_Message]:
+    """Return the messages that these successful sends or polls show."""
     messages = []
-    for key, entries in call.result.items():
-        messages += [_Message(key, offset, value, call) for offset, value in entries]
+    for call in calls:
+        if call.invoked.f == "send":
+            messages.append(_sent_message(call))
+            continue
+        for key, entries in call.result.items():
+            messages += [_Message(key, offset, value, call) for offset, value in entries]
     return messages
 
 
@@ -287,7 +290,7 @@ def _sent_message(send: Call) -> _Message:
 
 def _positions(calls: list[Call]) -> set[tuple[LogKey, int]]:
     """Return the (key, offset) of every message in these sends or polls."""
-    return {(message.key, message.offset) for call in calls for message in _messages_of(call)}
+    return {(message.key, message.offset) for message in _messages_of(calls)}
 
 
 def _violation(why: str, *calls: Call) -> CheckResult:

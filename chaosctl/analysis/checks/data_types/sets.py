@@ -140,6 +140,15 @@ class _KnownElement:
     def noun(self) -> str:
         return "message" if self.add.invoked.f == "broadcast" else "element"
 
+    @property
+    def name(self) -> str:
+        return f"{self.noun} {value_text(self.add.invoked.value)}"
+
+    def evidence_from(self, call: Call) -> Evidence:
+        """Cite its acknowledged add, or a read that returned it."""
+        verb = "acknowledged" if call is self.add else "returned"
+        return operation_evidence(call.last, f"{responder_name(call)} {verb} {self.name}")
+
     def is_in(self, read: Call) -> bool:
         return self.key in _elements_of(read.result)
 
@@ -234,38 +243,42 @@ def _losses_text(noun: str, *, known: int, lost: int, acknowledged: int) -> str:
         subject = count_text(acknowledged, f"acknowledged {noun}")
     else:
         subject = f"{count_text(lost, noun)} that a read had shown"
-    return f"{subject} {'are' if (acknowledged or lost) > 1 else 'is'} missing from final reads."
+    count = acknowledged or lost
+    verb = "are" if count > 1 else "is"
+    return f"{subject} {verb} missing from final reads."
 
 
 def _explain_loss(
     recording: Recording, element: _KnownElement, reads: list[Call], finals_without_it: list[Call]
 ) -> tuple[str, list[Evidence]]:
     """Return the reason and the evidence for one lost element: where it showed, and which final read lacks it."""
-    name = f"{element.noun} {value_text(element.add.invoked.value)}"
-
-    def sighting_evidence(call: Call) -> Evidence:
-        verb = "acknowledged" if call is element.add else "returned"
-        return operation_evidence(call.last, f"{responder_name(call)} {verb} {name}")
-
-    sightings = [read for read in reads if element.is_in(read)]
+    name = element.name
+    calls_with_it = [read for read in reads if element.is_in(read)]
     if element.is_acknowledged:
-        sightings.insert(0, element.add)
-    first = element.add if element.is_acknowledged else min(sightings, key=lambda read: read.last.time)
-    first_by_node = {call.last.node: call for call in reversed(sightings)}
+        first = element.add
+        calls_with_it.insert(0, first)
+    else:
+        first = min(calls_with_it, key=lambda read: read.last.time)
+    first_by_node: dict[str, Call] = {}
+    for call in calls_with_it:
+        first_by_node.setdefault(call.last.node, call)
 
     # A node that once had the element makes the best example.
     final_read = next((read for read in finals_without_it if read.last.node in first_by_node), finals_without_it[0])
     node = responder_name(final_read)
     absence = operation_evidence(final_read.last, f"{node} returned its final read without {name}")
-    evidence = [sighting_evidence(first)]
-    on_node = first_by_node.get(final_read.last.node)
-    if on_node is None:
+    evidence = [element.evidence_from(first)]
+    first_at_node = first_by_node.get(final_read.last.node)
+    if first_at_node is None:
         return f"{node} never returned {name}.", [*evidence, absence]
 
-    if on_node is not first:
-        evidence.append(sighting_evidence(on_node))
+    if first_at_node is not first:
+        evidence.append(element.evidence_from(first_at_node))
+
+    # The node lost it between the last call that showed it there, and the next read.
     at_node = [read for read in reads if read.last.node == final_read.last.node]
-    last_seen = max((read for read in at_node if element.is_in(read)), key=lambda read: read.last.time, default=on_node)
+    with_it_at_node = filter(element.is_in, at_node)
+    last_seen = max(with_it_at_node, key=lambda read: read.last.time, default=first_at_node)
     first_miss = next((read for read in at_node if read.invoked.time > last_seen.last.time), final_read)
     evidence += _crash_evidence(recording, node, last_seen.invoked.time, first_miss.last.time)
     if not first_miss.invoked.final:

@@ -6,7 +6,7 @@
 `history/majorities.py` says which nodes are healthy.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.needs import CompleteRun
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.event_types.runner import PastNetwork
 from chaosctl.analysis.history.events import events_of
@@ -29,6 +29,7 @@ from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applica
 from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE, as_suspected, suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
+from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
 from chaosctl.support.units import NS_PER_S
 
@@ -142,43 +143,77 @@ def _longest_first_miss_ns(recording: Recording) -> int:
     return max((each.length_ns for each in standstills if each.fault.row.name in repeated), default=0)
 
 
+class _Interval(NamedTuple):
+    """A time under faults in which no fault, term or downtime begins or ends."""
+
+    start_ns: int
+    end_ns: int
+    latest_fault: FaultPeriod
+    cluster: ClusterState
+    leaders: set[str]
+    last_leader: str
+
+    def leaderless_majority(self, among: Collection[str]) -> frozenset[str]:
+        """Return those of the nodes that are a healthy majority without a leader; empty if there are none."""
+        return self.cluster.without_leader(self.leaders, self.last_leader, among)
+
+
 def _times_without_leader(recording: Recording, *, with_starting: bool) -> Iterator[_Standstill]:
     """Yield each time under faults in which one majority stayed healthy, and lacked a leader.
 
     `with_starting` counts a restarted node before it is ready, because many nodes are ready only with a leader.
     """
-    info, faults, terms = recording.info, Phases.of(recording).faults, terms_of(recording)
-    downtimes = [
-        (node, each.died_ns, each.started_ns if with_starting else each.ready_ns)
-        for node, of_node in downtimes_of(recording).items()
-        for each in of_node
-    ]
-    spans = [(fault.start_ns, fault.end_ns) for fault in faults] + [(term.start_ns, term.end_ns) for term in terms]
-    spans += [(died_ns, back_ns) for _, died_ns, back_ns in downtimes]
+    current: _Standstill | None = None
+    for interval in _intervals_under_faults(recording, with_starting=with_starting):
+        if current and current.end_ns == interval.start_ns:
+            # Only nodes that were healthy all along prolong it, because another majority needs its own time to elect.
+            remaining = interval.leaderless_majority(among=current.nodes)
+            if remaining:
+                current = current._replace(nodes=remaining, end_ns=interval.end_ns)
+                continue
+        if nodes := interval.leaderless_majority(among=recording.info.peers):
+            if current:
+                yield current
+            current = _Standstill(nodes, interval.start_ns, interval.end_ns, interval.latest_fault)
+    if current:
+        yield current
 
-    current = None
-    for start_ns, end_ns in pairwise(sorted({time_ns for span in spans for time_ns in span})):
+
+def _intervals_under_faults(recording: Recording, *, with_starting: bool) -> Iterator[_Interval]:
+    """Yield the intervals in order, from the first term of a leader on."""
+    info = recording.info
+    faults, terms = Phases.of(recording).faults, terms_of(recording)
+    edges_ns: set[int] = set()
+    for fault in faults:
+        edges_ns |= {fault.start_ns, fault.end_ns}
+    for term in terms:
+        edges_ns |= {term.start_ns, term.end_ns}
+    downtimes = []
+    for node, of_node in downtimes_of(recording).items():
+        for downtime in of_node:
+            back_ns = downtime.started_ns if with_starting else downtime.ready_ns
+            downtimes.append((node, downtime.died_ns, back_ns))
+            edges_ns |= {downtime.died_ns, back_ns}
+
+    for start_ns, end_ns in pairwise(sorted(edges_ns)):
         active = [fault for fault in faults if fault.start_ns <= start_ns < fault.end_ns]
         begun = [term for term in terms if term.start_ns <= start_ns]
         if not (active and begun):
             continue
-        ended = [fault.row for fault in faults if fault.end_ns <= start_ns]
         down = {node for node, died_ns, back_ns in downtimes if died_ns <= start_ns < back_ns}
-        state = ClusterState(info.nodes, info.peers, [fault.row for fault in active], ended, down)
-        leaders, last_leader = {term.node for term in begun if start_ns < term.end_ns}, begun[-1].node
+        ended = _rows_ended_by(faults, start_ns)
+        yield _Interval(
+            start_ns,
+            end_ns,
+            latest_fault=active[-1],
+            cluster=ClusterState(info.nodes, info.peers, [fault.row for fault in active], ended, down),
+            leaders={term.node for term in begun if start_ns < term.end_ns},
+            last_leader=begun[-1].node,
+        )
 
-        if (
-            current
-            and current.end_ns == start_ns
-            and (same := state.without_leader(leaders, last_leader, current.nodes))
-        ):
-            current = current._replace(nodes=same, end_ns=end_ns)
-        elif nodes := state.without_leader(leaders, last_leader, info.peers):
-            if current:
-                yield current
-            current = _Standstill(nodes, start_ns, end_ns, active[-1])
-    if current:
-        yield current
+
+def _rows_ended_by(faults: Sequence[FaultPeriod], time_ns: int) -> list[FaultRow]:
+    return [fault.row for fault in faults if fault.end_ns <= time_ns]
 
 
 # Stores.
@@ -188,7 +223,9 @@ def _judge_store(recording: Recording) -> CheckResult | None:
     """Demand proof for every node: a fixed primary may wait a few seconds for a lost standby, and then go on."""
     info = recording.info
     absences = sorted(_stopping_absences(recording), key=lambda each: (each.is_proven(recording), each.length_ns))
-    longest = {node: absence for absence in absences for node in absence.nodes}
+    longest: dict[str, _Standstill] = {}
+    for absence in absences:  # The last one of each node remains: a proven one if there is any, and the longest.
+        longest |= dict.fromkeys(absence.nodes, absence)
     if len(longest) < len(info.peers):
         return None
     cited = [each for each in sorted(absences, key=lambda each: each.start_ns) if each in longest.values()]
@@ -206,19 +243,31 @@ def _judge_store(recording: Recording) -> CheckResult | None:
 def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
     """Yield each fault that alone took a minority away, if clients asked the other nodes and got no answer."""
     info = recording.info
-    faults = Phases.of(recording).faults if info.peers else ()
+    if not info.peers:
+        return
+    faults = Phases.of(recording).faults
     for fault in faults:
         start_ns, end_ns = fault.start_ns, fault.end_ns
         is_alone = sum(each.start_ns < end_ns and start_ns < each.end_ns for each in faults) == 1
         if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS or fault.row.name in first_tries(recording):
             continue
-        ended = [each.row for each in faults if each.end_ns <= start_ns]
-        down = nodes_down_at(recording, start_ns + FAULT_ONSET_NS)
+
+        in_effect_ns = start_ns + FAULT_ONSET_NS
+        down = nodes_down_at(recording, in_effect_ns)
+        ended = _rows_ended_by(faults, start_ns)
         away = ClusterState(info.nodes, info.peers, [fault.row], ended, down).absent_minority()
+        if not away:
+            continue
+
         others = set(info.peers) - away
-        sent = (call for call in calls_of(recording) if start_ns + FAULT_ONSET_NS <= call.invoked.time < end_ns)
-        attempts = [call for call in sent if call.nodes & others and call.error != NOT_SENT]
+        attempts = _calls_sent_to(recording, others, in_effect_ns, end_ns)
         has_served = any(call.is_answered and call.node in others and call.ended_ns <= end_ns for call in attempts)
-        if away and len(attempts) >= MIN_ATTEMPTS and not has_served:
+        if len(attempts) >= MIN_ATTEMPTS and not has_served:
             asked_until_ns = min(end_ns, max(call.ended_ns for call in attempts))
             yield _Standstill(away, start_ns, asked_until_ns, fault)
+
+
+def _calls_sent_to(recording: Recording, nodes: set[str], start_ns: int, end_ns: int) -> list[Call]:
+    """Return the calls that began between these times, and went to any of the nodes."""
+    begun = [call for call in calls_of(recording) if start_ns <= call.invoked.time < end_ns]
+    return [call for call in begun if call.nodes & nodes and call.error != NOT_SENT]

@@ -59,13 +59,13 @@ def find_outage(recording: Recording) -> CheckResult | None:
         if operation.node
     ]
 
-    no_capacity = why_no_spare_capacity(recording, outage.until_ns)
-    if (
-        advice := no_capacity
+    advice = (
+        why_no_spare_capacity(recording, outage.until_ns)
         or _damage_advice(recording, outage)
         or _tight_timeout_advice(recording)
         or _overload_advice(recording)
-    ):
+    )
+    if advice:
         return untested(f"{why} {advice}", *evidence)
 
     # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
@@ -151,17 +151,27 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
 # Wording.
 
 
-def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:
-    """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write, although ..."."""
+def _symptom_text(outage: NotRecovered, worst: UnservedOperation) -> str:
+    """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write"."""
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
     nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
-    operation_name = f"the final {worst.kind}" if worst.is_final else worst.kind
-    text = {
-        "fails": f"{nodes} did not serve {operation_name}" + (f" for key {worst.key}" if worst.key else ""),
-        "refuses": f"{nodes} refused every {worst.kind}",
-        "exits": f"{nodes} kept exiting with an error",
-        "unsettled": worst.error,
-    }[worst.symptom]
+    match worst.symptom:
+        case "fails":
+            operation = f"the final {worst.kind}" if worst.is_final else worst.kind
+            if worst.key:
+                operation += f" for key {worst.key}"
+            return f"{nodes} did not serve {operation}"
+        case "refuses":
+            return f"{nodes} refused every {worst.kind}"
+        case "exits":
+            return f"{nodes} kept exiting with an error"
+        case "unsettled":
+            return worst.error
+
+
+def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:
+    """Say what was not served, for how long chaosctl waited, and whether a restart helped."""
+    text = _symptom_text(outage, worst)
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]

@@ -102,8 +102,10 @@ class AcknowledgedMessages:
         all_messages_text = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
         if not waiting:
             received = sum(message.processed_ns is not None for message in messages)
-            rest = " The rest were withdrawn, or came too late to judge." if received < len(messages) else ""
-            return passed(f"The consumers received {received} of the {all_messages_text}.{rest}", **counts)
+            why = f"The consumers received {received} of the {all_messages_text}."
+            if received < len(messages):
+                why += " The rest were withdrawn, or came too late to judge."
+            return passed(why, **counts)
         if lost:
             finding = overdue(
                 f"{len(lost)} of {all_messages_text} were lost.",
@@ -120,8 +122,10 @@ class AcknowledgedMessages:
             return untested(f"{why} {_held_message_advice(recording)}", **counts)
 
         # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
-        last_delivery_ns = max(message.processed_ns or 0 for message in messages)
-        since_ns = max(waiting[0].acknowledgement.time, last_delivery_ns)
+        since_ns = max(0, waiting[0].acknowledgement.time)
+        for message in messages:
+            if message.processed_ns is not None:
+                since_ns = max(since_ns, message.processed_ns)
         return overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
 
 
