@@ -15,7 +15,7 @@ A fault makes operations fail too. So one that met a fault counts only if the qu
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from math import sqrt
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from chaosctl.analysis.history.calls import Call, workload_calls
 from chaosctl.analysis.history.event_types.runner import CpuUsed
@@ -53,6 +53,21 @@ class Overload(NamedTuple):
     """Operations that were under way meanwhile, and got no answer in time."""
     is_lasting: bool
     """Whether no recovery was seen: it cost operations in the last client timeout of the load, or its queue grew."""
+
+    @classmethod
+    def of(cls, samples: Sequence[CpuUsed], *, unserved: int, is_lasting: bool) -> Self:
+        """Return the summary of one node's consecutive samples."""
+        return cls(
+            node=samples[0].node,
+            start_ns=max(0, samples[0].span[0]),
+            end_ns=samples[-1].time,
+            busy_share=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
+            queue=max(sample.queue for sample in samples),
+            wait_ns=max(sample.wait_ns for sample in samples),
+            dropped=sum(sample.dropped for sample in samples),
+            unserved=unserved,
+            is_lasting=is_lasting,
+        )
 
 
 @cached_per_recording
@@ -99,32 +114,31 @@ def _saturations(recording: Recording) -> Iterator[list[CpuUsed]]:
 
 def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overload | None:
     """Return the part of a saturation from its first cost to its last, or None if it cost nothing."""
-    timeout_ns = to_ns(recording.info.timeout)
     saturated = list(filter(_is_saturated, saturation))
     unserved = _unserved_calls(saturated, recording)
-    costs = [(call.due_ns, call.ended_ns + 1) for call in unserved]
-    costs += [sample.span for sample in saturated if sample.dropped or sample.wait_ns >= timeout_ns]
     last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
     is_growing = not recording.info.is_closed_loop and _is_growing_at(last_due_ns, saturation)
-    if is_growing and not costs:
-        costs = [(saturation[0].span[0], last_due_ns)]
-    if not costs:
+    if costly := _costly_span(saturated, unserved, to_ns(recording.info.timeout)):
+        first_ns, last_ns = costly
+    elif is_growing:  # Only the end of the load has kept it from costing something.
+        first_ns, last_ns = saturation[0].span[0], last_due_ns
+    else:
         return None
 
-    first_ns = min(start_ns for start_ns, _ in costs)
-    last_ns = max(end_ns for _, end_ns in costs)
     samples = [sample for sample in saturation if first_ns < sample.time and sample.span[0] < last_ns]
-    return Overload(
-        node=samples[0].node,
-        start_ns=max(0, samples[0].span[0]),
-        end_ns=samples[-1].time,
-        busy_share=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
-        queue=max(sample.queue for sample in samples),
-        wait_ns=max(sample.wait_ns for sample in samples),
-        dropped=sum(sample.dropped for sample in samples),
-        unserved=len(unserved),
-        is_lasting=is_growing or any(call.deadline_ns >= last_due_ns for call in unserved),
-    )
+    is_lasting = is_growing or any(call.deadline_ns >= last_due_ns for call in unserved)
+    return Overload.of(samples, unserved=len(unserved), is_lasting=is_lasting)
+
+
+def _costly_span(saturated: Sequence[CpuUsed], unserved: Sequence[Call], timeout_ns: int) -> Span | None:
+    """Return the span that covers all unserved operations, dropped messages and waits of a whole timeout, if any."""
+    costs = [(call.due_ns, call.ended_ns + 1) for call in unserved]
+    for sample in saturated:
+        if sample.dropped or sample.wait_ns >= timeout_ns:
+            costs.append(sample.span)
+    if not costs:
+        return None
+    return min(start_ns for start_ns, _ in costs), max(end_ns for _, end_ns in costs)
 
 
 def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
@@ -145,7 +159,8 @@ def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[
     queued_spans = merge_spans(each.span for each in saturated if each.dropped or each.wait_ns >= long_wait_ns)
     calls = []
     for call, has_other_cause in _failures(recording):
-        if overlapping_spans(queued_spans if has_other_cause else busy_spans, (call.due_ns, call.ended_ns + 1)):
+        spans = queued_spans if has_other_cause else busy_spans
+        if overlapping_spans(spans, (call.due_ns, call.ended_ns + 1)):
             calls.append(call)
     return calls
 
@@ -158,11 +173,12 @@ def _failures(recording: Recording) -> list[tuple[Call, bool]]:
     calls = without_lock_conflicts(recording, _load(recording))
     fault_spans = [(start_ns, end_ns + recovery_ns) for start_ns, end_ns in Phases.of(recording).fault_spans]
     disturbed = merge_spans([(0, recovery_ns), *fault_spans])
-    return [
-        (call, info.is_lossy or bool(overlapping_spans(disturbed, (call.due_ns, call.ended_ns + 1))))
-        for call in calls
-        if not call.is_in_time
-    ]
+    failures = []
+    for call in calls:
+        if not call.is_in_time:
+            was_disturbed = bool(overlapping_spans(disturbed, (call.due_ns, call.ended_ns + 1)))
+            failures.append((call, info.is_lossy or was_disturbed))
+    return failures
 
 
 @cached_per_recording

@@ -97,7 +97,10 @@ class Transaction(msgspec.Struct):
 
     def events_of_type(self, event_type: type[E]) -> list[E]:
         """Return the events of one type from all branches."""
-        return [event for branch in self.branches.values() for event in branch.events if isinstance(event, event_type)]
+        events = []
+        for branch in self.branches.values():
+            events += branch.events_of_type(event_type)
+        return events
 
     @property
     def is_committed(self) -> bool:
@@ -151,7 +154,10 @@ def transactions_of(recording: Recording) -> dict[str, Transaction]:
 
 def branches_of(recording: Recording) -> list[Branch]:
     """Return the branches of all transactions."""
-    return [branch for transaction in transactions_of(recording).values() for branch in transaction.branches.values()]
+    branches: list[Branch] = []
+    for transaction in transactions_of(recording).values():
+        branches += transaction.branches.values()
+    return branches
 
 
 @cached_per_recording
@@ -195,17 +201,21 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
 
     Clients of a healthy system collide. But then one of them wins, so that kind of operation must also have succeeded.
     """
-    aborts_ns = sorted(
-        row.time for row in node_events(recording, "decided") if row.fields.get("cause") == "lock-timeout"
-    )
-    served = {call.invoked.f for call in calls if call.outcome == "ok"}
-    failures = [call for call in calls if call.outcome == "fail" and not call.is_answered and call.invoked.f in served]
+    decisions = node_events(recording, "decided")
+    aborts_ns = sorted(row.time for row in decisions if row.fields.get("cause") == "lock-timeout")
+    served_kinds = {call.invoked.f for call in calls if call.outcome == "ok"}
+    failures = [call for call in calls if call.outcome == "fail"]
+
     conflicts = set()
     for call in sorted(failures, key=lambda call: call.ended_ns):
+        if call.is_answered:  # A correct refusal needs no explanation.
+            continue
+        if call.invoked.f not in served_kinds:
+            continue
         first = bisect_left(aborts_ns, call.invoked.time)
         if first < len(aborts_ns) and aborts_ns[first] <= call.ended_ns:
             conflicts.add(call.invoked.index)
-            del aborts_ns[first]
+            del aborts_ns[first]  # An abort explains only one failure.
     return [call for call in calls if call.invoked.index not in conflicts]
 
 

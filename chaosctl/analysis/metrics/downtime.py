@@ -1,6 +1,6 @@
 """For how long the system was down, and how much of that came after its faults. Both read the gaps of `outages.py`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import ClassVar
 
@@ -10,7 +10,7 @@ from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseNa
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import overlapping_spans, total_length_ns
 from chaosctl.analysis.metrics.degradation import degraded_periods
-from chaosctl.analysis.metrics.demand import Slice, demand_of
+from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
 from chaosctl.analysis.metrics.gaps import IDLE_INTERVALS, STRAY_CHANCE, Gap, notable_outages
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import FAULT
@@ -42,8 +42,10 @@ class Downtime:
         """Return the downtime of each slice, and of each fault."""
         by_slice = demand_of(observed.recording).by_slice
         faults = dict.fromkeys(fault.row.name for fault in observed.phases.faults)
+        selections = [(selection, "") for selection in by_slice]
+        selections += [(Slice(), fault) for fault in faults]
         values = []
-        for selection, fault in [*((each, "") for each in by_slice), *((Slice(), name) for name in faults)]:
+        for selection, fault in selections:
             if gaps := outages_of(observed.recording).select(selection, fault):
                 longest = downtime_of(gaps, observed.phases, selection.phase)
                 samples = len(by_slice.get(selection, ()))
@@ -105,34 +107,57 @@ def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> 
 
 def recoveries_of(recording: Recording) -> list[Gap]:
     """Return what any clients suffered after the end of each fault, as outages that last from that end."""
-    demand, outages = demand_of(recording), outages_of(recording)
+    demand = demand_of(recording)
     calm_spans = demand.phases.spans(AFTER)
-
-    def was_served_before(call: Call) -> bool:
-        samples = demand.by_slice.get(Slice(BEFORE, f=call.invoked.f, node=call.home))
-        return not samples or any(sample.call.is_in_time for sample in samples)
-
-    of_homes = [gap for home in sorted(outages.homes) for gap in outages.of_clients(frozenset([home])) if gap.missed]
-    gaps = [gap for gap in outages.of_system + of_homes if not gap.missed or any(map(was_served_before, gap.missed))]
-    before = [sample.call for sample in demand.by_slice.get(Slice(BEFORE), ())]
-    usual_share = sum(not call.is_in_time and was_served_before(call) for call in before) / max(1, len(before))
-    for period in degraded_periods(recording):
-        unserved = list(filter(was_served_before, period.unserved))
-        if len(unserved) > (2 * usual_share + STRAY_CHANCE) * period.due_count:  # Clearly worse than before.
-            span = period.start_ns, period.end_ns
-            last_ns = min(period.end_ns - 1, max(period.start_ns, unserved[-1].due_ns))
-            gaps.append(Gap(span, (period.start_ns, last_ns), *span, unserved))
-
     recoveries = []
-    for gap in gaps:
+    for gap in (*_gaps_of_any_clients(recording), *_partial_outages(recording)):
         for since_ns, until_ns in overlapping_spans(calm_spans, gap.at_most):
             [part] = gap.within([(since_ns, until_ns)])
-            at_most, at_least = (since_ns, part.at_most[1]), (since_ns, part.at_least[1])
+            earliest_start_ns, latest_end_ns = part.at_most
+            at_most = (since_ns, latest_end_ns)
             if part.seconds:
-                is_open = part.is_open or part.at_most[1] == until_ns
+                at_least = (since_ns, part.at_least[1])
+                is_open = part.is_open or latest_end_ns == until_ns
                 recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
-            elif part.at_most[0] == since_ns or (
-                part.at_most[1] < until_ns and any(map(demand.is_unserved, gap.missed))
-            ):
+            elif earliest_start_ns == since_ns:  # An outage may hide before the first answer after the fault.
+                recoveries.append(part)
+            elif latest_end_ns < until_ns and any(map(demand.is_unserved, gap.missed)):
                 recoveries.append(part._replace(at_most=at_most))  # A stray failure may be the end of the recovery.
     return recoveries
+
+
+def _gaps_of_any_clients(recording: Recording) -> Iterator[Gap]:
+    """Yield the gaps of the system and of each node's clients, unless they missed only what had never been served."""
+    demand, outages = demand_of(recording), outages_of(recording)
+    gaps = list(outages.of_system)
+    for home in sorted(outages.homes):
+        gaps += [gap for gap in outages.of_clients(frozenset([home])) if gap.missed]
+    for gap in gaps:
+        if not gap.missed or any(_was_served_before(demand, call) for call in gap.missed):
+            yield gap
+
+
+def _partial_outages(recording: Recording) -> Iterator[Gap]:
+    """Yield a gap for each degraded period that was clearly worse than the time before the faults."""
+    demand = demand_of(recording)
+    before = [sample.call for sample in demand.by_slice.get(Slice(BEFORE), ())]
+    failure_count = sum(not call.is_in_time and _was_served_before(demand, call) for call in before)
+    usual_share = failure_count / max(1, len(before))
+    for period in degraded_periods(recording):
+        unserved = [call for call in period.unserved if _was_served_before(demand, call)]
+        if len(unserved) > (2 * usual_share + STRAY_CHANCE) * period.due_count:
+            start_ns, end_ns = period.start_ns, period.end_ns
+            last_failure_ns = min(end_ns - 1, max(start_ns, unserved[-1].due_ns))
+            yield Gap(
+                at_most=(start_ns, end_ns),
+                at_least=(start_ns, last_failure_ns),
+                start_ns=start_ns,
+                end_ns=end_ns,
+                missed=unserved,
+            )
+
+
+def _was_served_before(demand: Demand, call: Call) -> bool:
+    """Return whether these clients got such an operation served before the faults. If they sent none, assume so."""
+    samples = demand.by_slice.get(Slice(BEFORE, f=call.invoked.f, node=call.home))
+    return not samples or any(sample.call.is_in_time for sample in samples)

@@ -66,7 +66,10 @@ class DualLeaderTime:
         possible_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording, with_silent=True)]
         # chaosctl chose when these faults end, so an overlap that lasted until then might have gone on for ever.
         repairs_ns = [failure.fault.end_ns for failure in leader_failures(recording)]
-        repaired = [(start, end) for start, end in certain_spans if any(start < time < end for time in repairs_ns)]
+        lasted_until_repair = False
+        for start_ns, end_ns in certain_spans:
+            if any(start_ns < repair_ns < end_ns for repair_ns in repairs_ns):
+                lasted_until_repair = True
 
         values = []
         for phase in PHASES:
@@ -76,10 +79,8 @@ class DualLeaderTime:
             certain_ns = total_length_ns(intersect_spans(certain_spans, phase_spans))
             possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
             value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
-            is_cut_off = (repaired and phase in (ALL, FAULTS)) or observed.phases.cut_off_by_repair(
-                possible_spans, phase
-            )
-            if certain_ns < possible_ns or is_cut_off:
+            is_cut_off = lasted_until_repair and phase in (ALL, FAULTS)
+            if certain_ns < possible_ns or is_cut_off or observed.phases.cut_off_by_repair(possible_spans, phase):
                 value.mark_as_lower_bound()
             values.append(value)
         return with_polling_precision(values, observed)
@@ -102,20 +103,25 @@ class LeaderConvergenceTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no partition ended."""
+        if observed.recording.info.leader_event is None:
+            return []
         phases = observed.phases
         partitions = [fault for fault in phases.faults if fault.row.cuts]
-        heals_ns = {end_ns for _, end_ns in merge_spans((fault.start_ns, fault.end_ns) for fault in partitions)}
-        healed_partitions = [fault for fault in partitions if fault.end_ns in heals_ns and fault.end_ns < phases.end_ns]
-        if not healed_partitions or observed.recording.info.leader_event is None:
+        partitioned_spans = merge_spans((fault.start_ns, fault.end_ns) for fault in partitions)
+        heals_ns = {end_ns for _, end_ns in partitioned_spans if end_ns < phases.end_ns}
+
+        convergences = []
+        waits = []
+        for partition in partitions:
+            if partition.end_ns in heals_ns:  # Otherwise another partition went on, or the run was over.
+                convergence = _convergence_after(observed, partition)
+                convergences.append(convergence)
+                waits.append((partition.end_ns, partition.end_ns + to_ns(convergence["seconds"])))
+        if not convergences:
             return []
 
-        convergences = [_convergence_after(observed, partition) for partition in healed_partitions]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])
         value = MeasuredValue(slowest["seconds"], samples=len(convergences), extra={"each": convergences})
-        waits = [
-            (partition.end_ns, partition.end_ns + to_ns(convergence["seconds"]))
-            for partition, convergence in zip(healed_partitions, convergences, strict=True)
-        ]
         if slowest.get("at_least") or phases.cut_off_by_repair(waits):
             value.mark_as_lower_bound()
         return [value]

@@ -50,9 +50,14 @@ class Latencies:
         answers: list[Sample] = []
         self._failures: list[Sample] = []
         for sample in samples:
-            (answers if sample.call.is_answered else self._failures).append(sample)
+            if sample.call.is_answered:
+                answers.append(sample)
+            else:
+                self._failures.append(sample)
         self._answers = _Distribution.of([(sample.call.latency_ns, sample.weight) for sample in answers])
-        repaired = [sample.call for sample in answers if _span_of(sample.call) in cut_off] if cut_off else []
+        repaired = []
+        if cut_off:  # Most runs have none, and need no second pass over the answers.
+            repaired = [sample.call for sample in answers if _span_of(sample.call) in cut_off]
         self._shortest_cut_off_ns = min((call.latency_ns for call in repaired), default=inf)
 
     def percentile(self, percent: float) -> Percentile | None:
@@ -70,10 +75,9 @@ class Latencies:
         unsent_weight = sum(sample.weight for sample in left_out if sample.call.error == NOT_SENT)
         known_weight = answers.weight_up_to(inf)
         total_weight = known_weight + waits.weight_up_to(inf) + unsent_weight
+        # If the answers alone do not reach the percentile, it may lie among the operations that were never sent.
         may_be_unsent = unsent_weight > 0 and 100 * known_weight < percent * total_weight
-        slow_ns = SLOW_FACTOR * _percentile([answers], 50)
-        gave_up_ns = min((waited_ns(each.call) for each in counted if _has_given_up(each.call, slow_ns)), default=inf)
-        is_censored = latency_ns >= min(gave_up_ns, self._shortest_cut_off_ns)
+        is_censored = latency_ns >= self._shortest_censored_ns(counted)
         return Percentile(
             latency_ns,
             is_lower_bound=is_censored or may_be_unsent or not self._was_any_served,
@@ -81,6 +85,15 @@ class Latencies:
             counted=list(counted_calls.values()),
             left_out=list(_calls_by_index(left_out).values()),
         )
+
+    def _shortest_censored_ns(self, failures: Sequence[Sample]) -> float:
+        """Return the shortest wait that was cut short, or infinity. From there on, a percentile is a lower bound."""
+        slow_ns = SLOW_FACTOR * _percentile([self._answers], 50)
+        shortest_ns = self._shortest_cut_off_ns
+        for sample in failures:
+            if _has_given_up(sample.call, slow_ns):
+                shortest_ns = min(shortest_ns, waited_ns(sample.call))
+        return shortest_ns
 
 
 @cached_per_recording
