@@ -10,6 +10,7 @@ A history of `enqueue` and `dequeue` is a "queue". But the names of operations a
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 
 from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
@@ -147,7 +148,7 @@ DATA_TYPES = {
 }
 """The choices of --model. Order matters: detection picks the first that fits."""
 
-HISTORY_CHECKS = tuple(dict.fromkeys(check for data_type in DATA_TYPES.values() for check in data_type.checks))
+HISTORY_CHECKS = tuple(dict.fromkeys(chain.from_iterable(data_type.checks for data_type in DATA_TYPES.values())))
 
 
 # Choosing the data type of a history, or explaining why none fits.
@@ -173,13 +174,18 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     Raises BadInput if none fits, the requested one does not, or nothing tells several apart.
     """
     operations = {call.invoked.f for call in calls}
-    fitting_types = [
-        name for name, data_type in DATA_TYPES.items() if operations <= data_type.operations and data_type.fits(calls)
-    ]
-    likely_types = [name for name in fitting_types if DATA_TYPES[name].is_likely(calls)]
+    fitting_types, likely_types = [], []
+    for type_name, data_type in DATA_TYPES.items():
+        if operations <= data_type.operations and data_type.fits(calls):
+            fitting_types.append(type_name)
+            if data_type.is_likely(calls):
+                likely_types.append(type_name)
     types_with_checks = [name for name in likely_types if set(checks) <= set(DATA_TYPES[name].checks)]
-    # If no type supports the checks, we still guess one, so that the error below can name it.
-    best_guess = next(iter(types_with_checks + likely_types), None)
+    best_guess = None
+    if types_with_checks:
+        best_guess = types_with_checks[0]
+    elif likely_types:  # It lacks a check, but the error below can then name it.
+        best_guess = likely_types[0]
 
     reads_collections = operations == {"read"} and any(isinstance(call.result, dict | list) for call in calls)
     if requested is None and reads_collections and len(types_with_checks) > 1:

@@ -104,9 +104,13 @@ def writes_add_to_set(calls: list[Call]) -> bool:
     """
     if {call.invoked.f for call in calls} != {"read", "write"}:
         return False
-    arguments = [call.invoked.value for call in calls if call.invoked.f == "write"]
-    results = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
-    if arguments_look_keyed(calls):
+    arguments, results = [], []
+    for call in calls:
+        if call.invoked.f == "write":
+            arguments.append(call.invoked.value)
+        elif call.result is not None:
+            results.append(call.result)
+    if arguments_look_keyed(calls):  # Each value is a pair [key, value].
         arguments = [pair[1] for pair in arguments if isinstance(pair, list)]
         results = [pair[1] for pair in results if isinstance(pair, list)]
 
@@ -152,7 +156,9 @@ def with_owners(recording: Recording) -> Recording:
 def _fencing_token(call: Call) -> int | None:
     """Return the token of an imported acquire, if it has one. Hazelcast's 0 stands for none."""
     token = _first_field(call, TOKEN_FIELDS)
-    return token if call.invoked.f == "acquire" and type(token) is int and token != 0 else None
+    if call.invoked.f == "acquire" and type(token) is int and token != 0:
+        return token
+    return None
 
 
 def _first_field(call: Call, names: tuple[str, ...]) -> Any:
