@@ -34,12 +34,12 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
     busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
     for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}
-        calls = *_calls(request, warm_up, links), *_after_prepare(request, warm_up)[:1]
-        local = *_local_transactions(request, warm_up), *_claimed_jobs(request, warm_up)
         candidates: list[LongHold | LongRace] = [
             *_under_lock(request, warm_up),
-            *local,
-            *calls,
+            *_local_transactions(request, warm_up),
+            *_claimed_jobs(request, warm_up),
+            *_calls(request, warm_up, links),
+            *_after_prepare(request, warm_up)[:1],
             *_inserts(request, warm_up),
         ]
         for hold in candidates:
@@ -70,7 +70,8 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
         # The first call to a participant may be cancelled. A later one, such as a Confirm, is retried until it works.
         is_first = call is next(each for each in remote if each.dest == call.dest)
         if len(steps) > 1 or (call.source, call.dest) not in tested_links:
-            yield LongHold(request, call, "compensation" if is_first and len(remote) > 1 else "timeout")
+            may_be_cancelled = is_first and len(remote) > 1
+            yield LongHold(request, call, "compensation" if may_be_cancelled else "timeout")
 
 
 def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
@@ -91,21 +92,52 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
     if any(each.is_prepare for each in commits):
         return  # `_after_prepare` covers these.
     for program, service in warm_up.services.items():
-        if service.role != "api" and (service.role != "worker" or service.replicas > 1):
+        is_single_worker = service.role == "worker" and service.replicas <= 1
+        if service.role != "api" and not is_single_worker:
             continue  # A failover pauses a replica at each step.
-        steps = [each for each in commits if each.source == program]
-        local = [each for each in steps if warm_up.role_of(each.dest) == "server" and _writes_of(each, request)]
-        calls = [each for each in steps if each not in local and warm_up.role_of(each.dest) != "stub"]
-        announced = [each for each in local if service.role == "api" and _is_announced(each, calls, request, warm_up)]
-        chosen = announced or [
-            each for each in local if _writes_of(each, request)[0].is_sql and _polled_before(each, request, warm_up)
-        ]
-        for commit in chosen[:1] + chosen[1:][-1:]:
+        steps = _steps_of(program, request, warm_up)
+        announced = []
+        if service.role == "api":
+            announced = [each for each in steps.transactions if _is_announced(each, steps.calls, request, warm_up)]
+
+        for commit in _first_and_last(announced):  # A check-back may ask for these.
             writes = _writes_of(commit, request)
             yield LongHold(request, writes[0], "timer")
             polled = _polled_before(commit, request, warm_up)
-            if announced and all(polled.isdisjoint(each.writes) for each in writes):
+            if all(polled.isdisjoint(each.writes) for each in writes):
                 yield LongHold(request, commit, "timer")
+        if not announced:
+            swept = [each for each in steps.transactions if _may_meet_sweeper(each, request, warm_up)]
+            for commit in _first_and_last(swept):
+                yield LongHold(request, _writes_of(commit, request)[0], "timer")
+
+
+class _ProgramSteps(NamedTuple):
+    """The commits that one program sends for a request."""
+
+    transactions: list[UsualMessage]
+    """Those that end a transaction which has written or locked something on a server."""
+    calls: list[UsualMessage]
+    """All others, except calls to stubs."""
+
+
+def _steps_of(program: str, request: KnownRequest, warm_up: WarmUp) -> _ProgramSteps:
+    steps = _ProgramSteps(transactions=[], calls=[])
+    for commit in _commits(request):
+        if commit.source != program:
+            continue
+        role = warm_up.role_of(commit.dest)
+        if role == "server" and _writes_of(commit, request):
+            steps.transactions.append(commit)
+        elif role != "stub":
+            steps.calls.append(commit)
+    return steps
+
+
+def _first_and_last(commits: list[UsualMessage]) -> list[UsualMessage]:
+    if len(commits) <= 2:
+        return commits
+    return [commits[0], commits[-1]]
 
 
 def _claimed_jobs(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
@@ -118,12 +150,27 @@ def _claimed_jobs(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
         if service.replicas > 1:
             continue
         own = [each for each in request.messages if each.caller == program]
-        first_of_exchange = {each.exchange: each for each in reversed(own)}
-        claims = (each for each in own if each.is_sql and each.is_answer and each.commits)
-        claim = next((each for each in claims if first_of_exchange[each.exchange].is_delivery), None)
-        if claim and (work := [each for each in own[own.index(claim) :] if is_commit(each)]):
-            writes = [each for each in _writes_of(work[0], request) if each.writes]
-            yield from (LongHold(request, each, "timer") for each in (claim, *writes[:1]))
+        claim = _first_claim(own)
+        if claim is None:
+            continue
+        later_commits = [each for each in own[own.index(claim) :] if is_commit(each)]
+        if not later_commits:
+            continue
+        yield LongHold(request, claim, "timer")
+        writes = [each for each in _writes_of(later_commits[0], request) if each.writes]
+        if writes:
+            yield LongHold(request, writes[0], "timer")
+
+
+def _first_claim(messages: list[UsualMessage]) -> UsualMessage | None:
+    """Return the confirmation of the first SQL transaction that begins with the delivery of a job."""
+    first_of_exchange: dict[int, UsualMessage] = {}
+    for message in messages:
+        first = first_of_exchange.setdefault(message.exchange, message)
+        confirms_transaction = message.is_sql and message.is_answer and message.commits
+        if confirms_transaction and first.is_delivery:
+            return message
+    return None
 
 
 def _writes_of(commit: UsualMessage, request: KnownRequest) -> list[UsualMessage]:
@@ -138,6 +185,12 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
     before = {each.dest for each in calls if position(each) < position(commit)}
     after = {each.dest for each in calls if position(each) > position(commit)}
     return any(callee in after or (callee, commit.source) in warm_up.links for callee in before)
+
+
+def _may_meet_sweeper(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> bool:
+    """Return whether this is a SQL transaction that follows work which a poll can find."""
+    first_write = _writes_of(commit, request)[0]
+    return first_write.is_sql and bool(_polled_before(commit, request, warm_up))
 
 
 def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> set[str]:
@@ -155,9 +208,14 @@ def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp)
             earlier.clear()
         elif is_commit(each):
             earlier.append(each)
-    writers = {commit.source, *(each.dest for each in earlier if each.source == commit.source)}
-    writes = [write for each in earlier if each.source in writers for write in _writes_of(each, request)]
-    return {name for each in writes for name in each.writes}.intersection(warm_up.polled)
+
+    callees = {each.dest for each in earlier if each.source == commit.source}
+    written: set[str] = set()
+    for each in earlier:
+        if each.source == commit.source or each.source in callees:
+            for statement in _writes_of(each, request):
+                written.update(statement.writes)
+    return written.intersection(warm_up.polled)
 
 
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:

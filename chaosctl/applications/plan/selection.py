@@ -14,11 +14,15 @@ from chaosctl.support.errors import BadInput
 def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[PlannedTrial], list[str]]:
     """Return the trials to run, and the report's notes on what is left out. Raises BadInput for a wrong `--only`."""
     notes = []
-    requests = _requests_named(options.only, warm_up.requests) if options.only else warm_up.requests
-    if left_out := [each.name for each in warm_up.requests if each not in requests and not each.is_safe]:
-        notes.append(f"Requests that --only leaves out: {join_names(left_out)}.")
-    if left_out := [name for name, service in warm_up.services.items() if service.role == "left out"]:
-        notes.append(f"Services with leave_out: {join_names(left_out)}.")
+    requests = warm_up.requests
+    if options.only:
+        requests = _requests_named(options.only, warm_up.requests)
+        other_requests = [each.name for each in warm_up.requests if each not in requests and not each.is_safe]
+        if other_requests:
+            notes.append(f"Requests that --only leaves out: {join_names(other_requests)}.")
+    left_out_services = [name for name, service in warm_up.services.items() if service.role == "left out"]
+    if left_out_services:
+        notes.append(f"Services with leave_out: {join_names(left_out_services)}.")
 
     plan = default_plan(warm_up, requests)
     additions = thorough_additions(warm_up, requests, plan, MAX_OCCURRENCES)
@@ -28,9 +32,14 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
         notes.append(f"--thorough adds {len(additions)} trials: each kind of fault at every message.")
 
     faults = [trial.fault.injected() for trial in plan]
-    reasons = {fault.kind: why for fault in faults if (why := fault.why_not_on_this_machine())}
-    notes += [f"The fault {kind}, because {why}." for kind, why in reasons.items()]
-    return [trial for trial, fault in zip(plan, faults, strict=True) if fault.kind not in reasons], notes
+    impossible_kinds = {}
+    for fault in faults:
+        if why := fault.why_not_on_this_machine():
+            impossible_kinds[fault.kind] = why
+    for kind, why in impossible_kinds.items():
+        notes.append(f"The fault {kind}, because {why}.")
+    possible = [trial for trial, fault in zip(plan, faults, strict=True) if fault.kind not in impossible_kinds]
+    return possible, notes
 
 
 def _requests_named(texts: Iterable[str], requests: list[KnownRequest]) -> list[KnownRequest]:

@@ -9,6 +9,7 @@ The file follows the order of a run: changes and reference runs, the `WarmUp`, a
 """
 
 import re
+from collections.abc import Iterator
 from typing import Literal, NamedTuple, Self
 
 import msgspec
@@ -238,11 +239,12 @@ class KnownRequest(Record, kw_only=True):
 
     def shares_data_with(self, other: "KnownRequest") -> bool:
         """Return whether one writes a table or key that the other uses. A protocol that we cannot read hides that."""
-        ours, theirs = (
-            {each.dest for each in one.messages if each.commits and not each.is_answer} for one in (self, other)
-        )
-        is_hidden = bool(ours & theirs) and not (self.writes or other.writes)
+        has_common_store = bool(self._commit_targets() & other._commit_targets())
+        is_hidden = has_common_store and not (self.writes or other.writes)
         return is_hidden or self._writes_data_of(other) or other._writes_data_of(self)
+
+    def _commit_targets(self) -> set[str]:
+        return {each.dest for each in self.messages if each.commits and not each.is_answer}
 
     def _writes_data_of(self, other: "KnownRequest") -> bool:
         """Two servers may each have a table of one name. But one that is only read may be a replica of the other."""
@@ -334,11 +336,20 @@ class WarmUp(Record, kw_only=True):
     @property
     def tokens(self) -> set[tuple[str, str]]:
         """The fencing tokens of all locks. A request that is refused draws one too."""
-        return {token for request in self.requests if request.lock for token in request.lock.tokens}
+        tokens: set[tuple[str, str]] = set()
+        for request in self.requests:
+            if request.lock:
+                tokens.update(request.lock.tokens)
+        return tokens
 
     @property
     def has_worker(self) -> bool:
         return any(service.role == "worker" for service in self.services.values())
+
+    def all_messages(self) -> Iterator[UsualMessage]:
+        """Yield the usual messages of all requests."""
+        for request in self.requests:
+            yield from request.messages
 
     def role_of(self, service: str) -> str:
         return self.services[service].role if service in self.services else "client"

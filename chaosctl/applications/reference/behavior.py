@@ -8,7 +8,7 @@ or if it is the name of a process (`process_names.py`).
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from functools import cached_property
@@ -52,6 +52,11 @@ def is_among(table: str, names: Collection[str]) -> bool:
         if bare_table == pattern or (not is_too_wide and fnmatchcase(bare_table, pattern)):
             return True
     return False
+
+
+def tables_among(tables: Iterable[str], names: Collection[str]) -> set[str]:
+    """Return the tables and keys that one of these names means, by the rules of `is_among`."""
+    return {table for table in tables if is_among(table, names)}
 
 
 def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
@@ -195,10 +200,10 @@ class Scope:
         self._runs = [run for run in reference.runs if requests.issuperset(run.requests)]
         self._comparisons: dict[str | None, Comparison] = {}
 
-        changes = [change for run in self._runs for change in run.changes]
+        changes = list(_changes_of(self._runs))
         self.tables = {change.table for change in changes if not change.is_foreign}
         """The tables that these requests change."""
-        self._kinds_of_requests = kinds_of(change for run in reference.runs for change in run.changes)
+        self._kinds_of_requests = kinds_of(_changes_of(reference.runs))
         self._shared_kinds: set[Kind] = set()
         """If every reference run changes a row of an earlier request, all requests share that row."""
         self._harmless_foreign_changes = _foreign(changes)
@@ -292,7 +297,9 @@ class Scope:
         """Return whether a row is a lease. Its holder and term change in a failover, which any fault may cause."""
         if change.is_foreign or change.has_own_id:
             return False
-        leases = [name for service in self._warm_up.services.values() for name in service.leases]
+        leases: list[str] = []
+        for service in self._warm_up.services.values():
+            leases += service.leases
         return is_among(change.table, leases)
 
     def _belongs_to_others(self, change: Change) -> bool:
@@ -330,8 +337,9 @@ class Scope:
         writers = [request for request in requests if is_among(change.table, request.writes)]
         fillers = [request for request in readers if request in writers and request.is_safe]
         if fillers:
-            return any(is_among(table, request.reads) for request in fillers for table in tables)
-        return bool(readers and not writers and change.expires)
+            return any(tables_among(tables, request.reads) for request in fillers)
+        is_only_read = bool(readers) and not writers
+        return is_only_read and change.expires
 
     def _may_be_queue(self, change: Change) -> bool:
         """Return whether a Redis key may belong to a job queue, such as that of Celery."""
@@ -346,7 +354,7 @@ class Scope:
 
     @cached_property
     def _non_sql_messages(self) -> list[UsualMessage]:
-        return [each for request in self._warm_up.requests for each in request.messages if not each.is_sql]
+        return [each for each in self._warm_up.all_messages() if not each.is_sql]
 
     @cached_property
     def _roles_by_key(self) -> dict[str, set[str]]:
@@ -386,6 +394,11 @@ def _repeated_calls(run: ReferenceRun) -> Counter[tuple[str, object]]:
     return counts - first_calls
 
 
+def _changes_of(runs: Iterable[ReferenceRun]) -> Iterator[Change]:
+    for run in runs:
+        yield from run.changes
+
+
 def _foreign(changes: Iterable[Change]) -> list[Change]:
     return [change for change in changes if change.is_foreign]
 
@@ -403,5 +416,9 @@ def _foreign_changes(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]
 def _resembles(change: Change, others: Iterable[Change]) -> bool:
     """Return whether the others have changes of its kind: for an update, in all of its columns."""
     alike = [each for each in others if kind_of(each) == kind_of(change)]
-    paths = {path for each in alike for path in each.cells}
-    return bool(alike) and (change.verb != "changed" or paths.issuperset(change.cells))
+    if not alike:
+        return False
+    if change.verb != "changed":
+        return True
+    paths = set(chain.from_iterable(each.cells for each in alike))
+    return paths.issuperset(change.cells)

@@ -50,13 +50,15 @@ def proven_names(runs: Sequence[ReferenceRun]) -> Iterator[ProcessName]:
         starts = [number for number, run in enumerate(own) if run.begins_series]
         words = list(map(_words_by_position, own))
         for start in starts:
-            if start + 2 >= len(own) or {start + 1, start + 2}.intersection(starts):
+            # The proof needs three runs in one series: after a restart, after another, and then without one.
+            if start + 2 >= len(own) or start + 1 in starts or start + 2 in starts:
                 continue
+            before_restarts = words[: starts[0]]
             first, second, repeated = words[start : start + 3]
             for name, usual in words[0].items():
-                is_steady = all(run[name] == usual for run in words[: starts[0]]) and second[name] == repeated[name]
-                is_new_each_time = usual.isdisjoint(first[name] | second[name]) and first[name].isdisjoint(second[name])
-                if is_steady and is_new_each_time and first[name] and second[name]:
+                is_steady = all(run[name] == usual for run in before_restarts) and second[name] == repeated[name]
+                is_new_each_time = _is_new_each_time(usual, first[name], second[name])
+                if is_steady and is_new_each_time:
                     yield name
 
 
@@ -68,6 +70,13 @@ def written_words(old: Cell, new: Cell) -> list[str]:
     if isinstance(old, float) and isinstance(new, float):
         return [f"{new - old:+.6f}"]
     return str(new).split() if isinstance(new, str | float) else []
+
+
+def _is_new_each_time(usual: set[str], first: set[str], second: set[str]) -> bool:
+    """Return whether both restarts were followed by words, and only by words that had not been seen before."""
+    if not first or not second:
+        return False
+    return first.isdisjoint(usual) and second.isdisjoint(usual | first)
 
 
 def _words_by_position(run: ReferenceRun) -> defaultdict[ProcessName, set[str]]:

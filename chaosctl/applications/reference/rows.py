@@ -23,6 +23,7 @@ from enum import StrEnum
 from hashlib import blake2b
 from itertools import product
 from math import fsum
+from typing import Literal
 from zlib import crc32
 
 from chaosctl.applications.records.trials import TIME, Cell, Change, Moment, Store
@@ -94,10 +95,14 @@ class Flattener:
 
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
         """Return how a row has changed, or None if only the clock has."""
-        cells = {} if new is None else self._changed_cells(old or {}, new)
-        traits = dict(self._new_traits(old or {}, new or {}))
-        is_update = old is not None and new is not None
-        if is_update and not (cells or traits):
+        verb = _verb_for(old, new)
+        cells: dict[str, tuple[Cell, Cell]] = {}
+        traits: dict[str, str] = {}
+        if new is not None:
+            before = old or {}
+            cells = self._changed_cells(before, new)
+            traits = dict(self._new_traits(before, new))
+        if verb == "changed" and not (cells or traits):
             return None
         if old and store == "table":  # A Redis key needs none, because its name tells which one it is.
             traits |= self._old_traits(old, cells)
@@ -107,7 +112,7 @@ class Flattener:
         return Change(
             store=store,
             table=table,
-            verb="new" if old is None else "gone" if new is None else "changed",
+            verb=verb,
             cells=cells,
             traits=traits,
             is_foreign=is_foreign,
@@ -308,8 +313,18 @@ class Flattener:
 def without_items(paths: Collection[str]) -> list[str]:
     """Return the paths without the items of each array whose length is among them, since those differ anyway."""
     arrays = [path.removesuffix(LENGTH) for path in paths if path.endswith(LENGTH)]
-    items = (*(f"{array}[]" for array in arrays), *(f"{array.partition('.')[0]}{ENTRIES}" for array in arrays))
-    return [path for path in paths if not path.startswith(items)]
+    items = [f"{array}[]" for array in arrays]
+    checksums = [f"{array.partition('.')[0]}{ENTRIES}" for array in arrays]
+    prefixes = (*items, *checksums)
+    return [path for path in paths if not path.startswith(prefixes)]
+
+
+def _verb_for(old: Row | None, new: Row | None) -> Literal["new", "changed", "gone"]:
+    if old is None:
+        return "new"
+    if new is None:
+        return "gone"
+    return "changed"
 
 
 def _parsed(value: object) -> object:
