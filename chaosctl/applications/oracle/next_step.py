@@ -16,7 +16,7 @@ from chaosctl.applications.oracle.rules.invariants import tests_data
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Change, Trial
-from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among
+from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, tables_among
 from chaosctl.applications.reference.comparison import tables_of
 
 
@@ -65,8 +65,10 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = Fa
     analysis = TrialAnalysis(trial, reference)
     # Each difference gets the wait and the reference runs of a bug, because the user may say later that it matters.
     symptoms = find_symptoms(analysis, all_data_matters=True)
-    if may_wait and (wait := _reason_to_wait(analysis, next(iter(symptoms), None))):
-        return wait
+    if may_wait:
+        wait = _reason_to_wait(analysis, symptoms[0] if symptoms else None)
+        if wait:
+            return wait
 
     is_undone = tests_data(trial) and _is_undone(analysis)
     if not symptoms:
@@ -143,11 +145,13 @@ def _unfinished_jobs(analysis: TrialAnalysis, symptom: Symptom | None) -> set[st
     # A table that no request changes for good is one that a worker empties again, such as an outbox.
     lasting = analysis.reference.scope(each.name for each in warm_up.requests).tables
     filled = {row.table for row in rows if row.verb == "new"} - lasting
-    tables = {table for table in filled if is_among(table, {*warm_up.polled, *request.writes})}
+    tables = tables_among(filled, {*warm_up.polled, *request.writes})
 
-    if symptom and not symptom.leftovers and request.is_async and not analysis.trial.race:
-        wrong_tables = {row.table for row in rows}.intersection(symptom.subjects) - _finished_tables(analysis)
-        tables |= {table for table in wrong_tables if is_among(table, warm_up.polled)}
+    if symptom is None or symptom.leftovers:
+        return tables
+    if request.is_async and not analysis.trial.race:  # What looks wrong may only be waiting for a worker.
+        wrong_tables = tables_of(rows).intersection(symptom.subjects) - _finished_tables(analysis)
+        tables |= tables_among(wrong_tables, warm_up.polled)
         tables |= _ahead_of_cursors(analysis, rows)
     return tables
 
@@ -169,4 +173,8 @@ def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:
 
 
 def _noted_tables(rows: list[Change]) -> set[str]:
-    return {table for row in rows for tables in row.newest_of.values() for table in tables}
+    noted: set[str] = set()
+    for row in rows:
+        for tables in row.newest_of.values():
+            noted.update(tables)
+    return noted

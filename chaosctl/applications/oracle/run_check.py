@@ -14,7 +14,6 @@ from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
-from chaosctl.applications.oracle.wording.symptoms import DEADLINE_ADVICE
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
@@ -49,7 +48,7 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     symptom = suspect.symptom
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
-    evidence = [Evidence(sentence) for sentence in sentences if sentence not in (DEADLINE_ADVICE, "")]
+    evidence = [Evidence(sentence) for sentence in sentences if sentence]
     if symptom.choices:
         groups = group_reviews(suspects)
         matters = answer_line("matters", chain(info.mattering_changes, *(group.matters for group in groups)))
@@ -64,7 +63,7 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
         return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
     if symptom.doubt:
         return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
-    why = f"{symptom.title} {DEADLINE_ADVICE}" if DEADLINE_ADVICE in symptom.details else symptom.title
+    why = " ".join([symptom.title, *symptom.advice])
     return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
@@ -88,7 +87,7 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
             return f"The changes could not be read: {trial.observation.read_error}"
     if not injected:
         return f"The trial did not happen: {trials[0].not_injected_reason}."
-    requests = [name for trial in injected for name in trial.requests]
+    requests = list(chain.from_iterable(trial.requests for trial in injected))
     gaps = list(unread_stores(reference, requests))
     for name in requests:
         gaps += unreliable_effects(reference, reference.warm_up.request(name))

@@ -780,7 +780,7 @@ def test_damage_that_outlasts_a_restart_does_not_become_normal():
 
 
 def test_missing_work_of_a_worker_names_the_deadline():
-    assert "expect.deadline" in QUEUE.fault([job()]).judgement().symptom.details[-1]
+    assert "expect.deadline" in QUEUE.fault([job()]).judgement().symptom.advice[0]
 
 
 # Damaged records.

@@ -117,24 +117,34 @@ def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> tup
     """Return the wrong and the doubtful leftovers, given that whatever a planned abort leaves is meant to stay."""
     statuses = attempt.statuses
     wrong, doubtful = leftovers.graded(Grade.WRONG), leftovers.graded(Grade.DOUBTFUL)
-    # A planned abort without a refusal may really be another way to succeed. Then all its rows must be there.
-    compares_all_rows = attempt.is_planned_abort and not statuses.is_refused(attempt.request)
-    must_match_own_run = compares_all_rows or (attempt.is_planned_abort and attempt.is_acknowledged)
-    actual_rows = leftovers.rows if compares_all_rows else wrong + doubtful
-    actual = leftovers.describe(actual_rows, with_amounts=False)
+    if attempt.is_planned_abort:
+        # A planned abort without a refusal may really be another kind of success. Then all its rows must be there.
+        compares_all_rows = not statuses.is_refused(attempt.request)
+        must_match_own_run = compares_all_rows or attempt.is_acknowledged
+    else:
+        compares_all_rows = must_match_own_run = False
+
+    def compared_rows(of_abort: Leftovers) -> list[Change]:
+        if compares_all_rows:
+            return list(of_abort.rows)
+        return of_abort.graded(Grade.WRONG) + of_abort.graded(Grade.DOUBTFUL)
+
+    actual = leftovers.describe(compared_rows(leftovers), with_amounts=False)
 
     requests = [attempt.request] if must_match_own_run else statuses.planned_aborts
     for request in requests:
         planned = Leftovers(statuses.rows_of(request), statuses.for_request(request))
-        kept_on_purpose = planned.graded(Grade.WRONG)
-        expected_rows = planned.rows if compares_all_rows else kept_on_purpose + planned.graded(Grade.DOUBTFUL)
+        expected_rows = compared_rows(planned)
         expected = planned.describe(expected_rows, with_amounts=False)
         if actual == expected and _have_own_amounts(doubtful + wrong, statuses):
             return [], []
 
-        # A request that is turned down anyway may have lost the mail that says so, so ask about all that it left.
-        questioned = leftovers.rows if must_match_own_run and expected_rows else doubtful + wrong
-        kept_kinds = kinds_of(row for row in kept_on_purpose if row.verb == "new")
+        questioned = doubtful + wrong
+        if must_match_own_run and expected_rows:
+            # A request that is turned down anyway may have lost the mail that says so, so ask about all that it left.
+            questioned = list(leftovers.rows)
+        # A kind of row that the planned abort keeps on purpose is only doubtful, unless the row is unfinished.
+        kept_kinds = kinds_of(row for row in planned.graded(Grade.WRONG) if row.verb == "new")
         wrong = [row for row in wrong if kind_of(row) not in kept_kinds or statuses.unfinished_paths(row)]
         doubtful = without_rows(questioned, wrong)
     return wrong, doubtful

@@ -43,27 +43,42 @@ def harm_of(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalys
     if not is_acknowledged:
         return Harm.NOT_ATOMIC if analysis.actual else None
 
-    if anomaly.type in (UNFINISHED, NOT_UNDONE):
-        is_of_failed_attempt = any(failures) and (anomaly.ending is Ending.ONE_UNDONE or endings_around(analysis))
-        return Harm.NOT_ATOMIC if is_of_failed_attempt else Harm.WRONG
-    trends = {deviation.trend for deviation in deviations}
-    is_left_by_loser = anomaly.ending is Ending.ONE_FAILS and "more" in trends and "less" not in trends
-    if is_left_by_loser or (anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)):
+    if _is_of_failed_attempt(anomaly, deviations, analysis, has_failure=any(failures)):
         return Harm.NOT_ATOMIC
+    if anomaly.type in (UNFINISHED, NOT_UNDONE):
+        return Harm.WRONG
     return _harm_to_acknowledged_work(anomaly, deviations, analysis)
 
 
 def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
     """Return the numbers that have moved against the request's work, such as a balance that a purchase has raised."""
-    usual = [row for run in analysis.reference.runs_of([analysis.request.name]) for row in run.changes]
+    usual = []
+    for run in analysis.reference.runs_of([analysis.request.name]):
+        usual += run.changes
+    updates = [row for row in anomaly.rows.surplus if row.verb == "changed"]
     columns = set()
-    for row in (each for each in anomaly.rows.surplus if each.verb == "changed"):
+    for row in updates:
         for path in row.cells:
             steps = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
             is_amount = isinstance(analysis.comparison.project(row).get(path), Step)
             if is_amount and steps and all(step * row.step_at(path) < 0 for step in steps):
                 columns.add(f"{row.table}.{path}")
     return columns
+
+
+def _is_of_failed_attempt(
+    anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis, *, has_failure: bool
+) -> bool:
+    """Return whether the wrong data comes from an attempt that failed, although another one was acknowledged."""
+    if anomaly.type in (UNFINISHED, NOT_UNDONE):
+        if not has_failure:
+            return False
+        return anomaly.ending is Ending.ONE_UNDONE or bool(endings_around(analysis))
+    if anomaly.ending is Ending.ONE_FAILS:
+        trends = {deviation.trend for deviation in deviations}
+        if "more" in trends and "less" not in trends:  # The loser of a race has left something.
+            return True
+    return anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)
 
 
 def _harm_to_acknowledged_work(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Harm:

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import Anomaly
 from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.reference.behavior import tables_among
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
 
@@ -27,7 +27,7 @@ class Review(NamedTuple):
 
     anomaly: Anomaly
     choices: list[list[str]]
-    """The ways to explain it, the narrowest first, each as names for `expect.ignore`.
+    """Its possible explanations, the narrowest first, each as names for `expect.ignore`.
 
     Two orders and one payment after a retry have two: an order too many for "once", or a payment too few for "twice".
     """
@@ -50,9 +50,14 @@ class _Explanation(NamedTuple):
     names: list[str]
     left: EndingDiff
 
+    def includes(self, other: "_Explanation") -> bool:
+        """Return whether ignoring these names would ignore all of the other's too."""
+        return all(is_inside(name, self.names) for name in other.names)
+
     def width(self) -> tuple[int, ...]:
         """Return a key that sorts first what is least risky to ignore: values before rows, and extra before missing."""
-        surplus, missing = (Counter(row.table for row in rows if row.verb != "changed") for rows in self.diff.wrong)
+        surplus = Counter(row.table for row in self.diff.wrong.surplus if row.verb != "changed")
+        missing = Counter(row.table for row in self.diff.wrong.missing if row.verb != "changed")
         extra, lacking = surplus - missing, missing - surplus
         return not self.left.is_match, len(extra + lacking), len(self.names), len(lacking)
 
@@ -62,10 +67,12 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
     explanations = [_explain(diff, analysis) for diff in analysis.diffs]
     narrowest: list[_Explanation] = []
     for each in sorted(explanations, key=_Explanation.width):
-        is_wider = any(all(is_inside(name, each.names) for name in other.names) for other in narrowest)
+        is_wider = any(each.includes(other) for other in narrowest)
         if each.names and not (each.left.wrong.changes or is_wider):
             narrowest.append(each)
-    best, *others = narrowest or explanations[:1]
+    if not narrowest:  # No undeclared names explain the whole difference, so take the closest ending.
+        narrowest = [explanations[0]]
+    best, *others = narrowest
     if not best.names:
         return None
     anomaly = invariants.difference_from(best.diff, analysis)._replace(other_endings=[each.diff for each in others])
@@ -81,9 +88,12 @@ def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
         rest = analysis.ignoring(ignored)
         if not rest.diffs[0].wrong.changes:
             break
-        rows = next((each for each in rest.diffs if each.abort or each.ending is diff.ending), rest.diffs[0]).wrong
+        comparable = (each for each in rest.diffs if each.abort or each.ending is diff.ending)
+        rows = next(comparable, rest.diffs[0]).wrong
     shown = rows_that_differ_in(ignored, diff.wrong, analysis.comparison)
-    return _Explanation(diff._replace(wrong=shown) if shown.changes else diff, ignored, left=rest.diffs[0])
+    if shown.changes:
+        diff = diff._replace(wrong=shown)
+    return _Explanation(diff, ignored, left=rest.diffs[0])
 
 
 def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
@@ -115,24 +125,27 @@ def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
     fault = analysis.trial.fault
     if not fault.is_crash:
         return set()
-    messages = [each for request in analysis.warm_up.requests for each in request.messages]
-    stored = {name for each in messages if each.is_sql and each.callee == fault.failed_service for name in each.writes}
+    stored: set[str] = set()
+    for message in analysis.warm_up.all_messages():
+        if message.is_sql and message.callee == fault.failed_service:
+            stored.update(message.writes)
+
     gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
-    lost = {table for table in gone if not is_among(table, analysis.warm_up.polled)}  # A timer may purge the others.
+    lost = gone - tables_among(gone, analysis.warm_up.polled)  # A timer may purge a table that it polls.
     if analysis.has_failed == [False]:  # After an error, the program may have taken its rows back.
         untouched = tables_of(rows.missing) - tables_of(analysis.actual)
-        lost |= {table for table in untouched if is_among(table, _committed_before_fault(analysis))}
-    return {table for table in lost if is_among(table, stored)}
+        lost |= tables_among(untouched, _committed_before_fault(analysis))
+    return tables_among(lost, stored)
 
 
 def _committed_before_fault(analysis: TrialAnalysis) -> set[str]:
     """Return the tables whose writes are all confirmed by the time of the message at which the fault waits."""
     messages = analysis.request.messages
-    confirmed = set()
+    confirmed_exchanges = set()
     for message in messages:
         if message.commits and message.is_answer:
-            confirmed.add(message.exchange)
+            confirmed_exchanges.add(message.exchange)
         if message.triggers(analysis.trial.fault):
-            unconfirmed = {name for each in messages if each.exchange not in confirmed for name in each.writes}
-            return analysis.request.writes - unconfirmed
+            unconfirmed_writes = [each.writes for each in messages if each.exchange not in confirmed_exchanges]
+            return analysis.request.writes.difference(*unconfirmed_writes)
     return set()

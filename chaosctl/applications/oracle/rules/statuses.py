@@ -18,6 +18,7 @@ second is a *planned abort*, and shows what a correct abort leaves behind.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cached_property
+from itertools import chain
 
 from chaosctl.applications.records.trials import Cell, Change, Moment, ReferenceRun, Trial, route_of
 from chaosctl.applications.reference.behavior import ReferenceBehavior
@@ -36,12 +37,11 @@ class Statuses:
     def __init__(self, reference: ReferenceBehavior, request: str, trial: Trial) -> None:
         self._reference = reference
         self._trial = trial
-        same_route = [each.name for each in reference.warm_up.requests if route_of(each.name) == route_of(request)]
-        staged = [name for name in same_route if self._staged_run(name)]
+        staged = self._staged_requests(route_of(request))
         self.are_known = request in staged
         """Whether the request has a run with stages. Without one, an unfinished status would pass for an abort."""
         self._final_values = {name: self._constant_final_values(name) for name in (request, *staged)}
-        self._replaced_in_runs = _replaced_values(row for name in staged for row in self.rows_of(name))
+        self._replaced_in_runs = _replaced_values(chain.from_iterable(map(self.rows_of, staged)))
         self._trials = [each for each in (*reference.trials, trial) if not each.race and each.requests[0] in staged]
 
         most_successful = max(staged, key=self._success_rank, default=request)
@@ -68,9 +68,8 @@ class Statuses:
         """Return whether each status of a row says done, or without a status, whether all later writes have come."""
         if paths := self.usual_status_paths(row):
             return set(paths) <= set(self.done_paths(row))
-        later = [
-            path for table, path in self._replaced_in_runs if table == row.table and self.usually_passed(row, path)
-        ]
+        replaced_paths = [path for table, path in self._replaced_in_runs if table == row.table]
+        later = [path for path in replaced_paths if self.usually_passed(row, path)]
         return bool(later) and all(new_value(row, path) not in self.usually_passed(row, path) for path in later)
 
     def unfinished_paths(self, row: Change) -> list[str]:
@@ -108,7 +107,7 @@ class Statuses:
         return bool(replaced - {None}) or any(row.passed.get(path, ()))
 
     def usually_passed(self, row: Change, path: str) -> set[Cell]:
-        """Return the values that a column has on its way without a fault. NULL is one if it is filled in later."""
+        """Return the values that a column passes through without a fault. NULL is one if it is filled in later."""
         return self._replaced_in_runs.get((row.table, path), set())
 
     def usual_status_paths(self, row: Change) -> list[str]:
@@ -153,6 +152,11 @@ class Statuses:
         first_run = self._reference.runs_of([request])[0]
         return first_run.answers[0].is_refusal
 
+    def _staged_requests(self, route: str) -> list[str]:
+        """Return the requests of a route that have a reference run with stages."""
+        names = [each.name for each in self._reference.warm_up.requests if route_of(each.name) == route]
+        return [name for name in names if self._staged_run(name)]
+
     def _staged_run(self, request: str) -> ReferenceRun | None:
         return next((run for run in self._reference.runs_of([request]) if run.has_stages), None)
 
@@ -179,7 +183,7 @@ class Statuses:
         if self.is_refused(request):
             return not self.is_refused(successful)
         if any(moves_amount(row) for row in self.rows_of(request)):
-            return False  # It is another way to succeed.
+            return False  # It is another kind of success.
         for column, replaced in self._replaced_in_runs.items():
             done = self._final_values[successful][column]
             other_values = self._final_values[request][column] - done
@@ -217,7 +221,8 @@ class Statuses:
 
     @cached_property
     def _replaced_in_trials(self) -> _Values:
-        return _replaced_values(row for trial in self._trials for row in trial.changes if not row.is_foreign)
+        rows = chain.from_iterable(trial.changes for trial in self._trials)
+        return _replaced_values(row for row in rows if not row.is_foreign)
 
     @cached_property
     def _unfinished_values(self) -> _Values:

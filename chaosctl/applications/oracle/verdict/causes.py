@@ -219,7 +219,7 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
 
 
 def join_aborts(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]]:
-    """Return the groups with one question for all ways to give up, which has a line to accept for each of them."""
+    """Return the groups with one question for all doubtful aborts, which has a line to accept for each of them."""
     joined: defaultdict[Cause, list[Suspect]] = defaultdict(list)
     for cause, group in groups.items():
         for suspect in group:
@@ -233,7 +233,7 @@ class ReviewGroup(NamedTuple):
 
     ignore: list[str]
     matters: list[str]
-    """The same names, and those of the other ways to explain the first trial, because it fails only if all matter."""
+    """The same names, and those of the other explanations of the first trial, because it fails only if all matter."""
     suspects: list[Suspect]
 
 
@@ -247,21 +247,51 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
     groups: list[ReviewGroup] = []
     asked: list[str] = []
 
-    def open_choices(suspect: Suspect) -> list[list[str]]:
-        # What differs together with a known counter is a likelier explanation than a balance that differs only here.
-        choices = sorted(suspect.symptom.choices, key=lambda names: not any(is_inside(name, asked) for name in names))
-        return [[name for name in names if not is_inside(name, asked)] for names in choices]
+    def plainness(suspect: Suspect) -> tuple[int, int, bool]:
+        likeliest = _open_choices(suspect, asked)[0]
+        return len(suspect.symptom.choices), len(likeliest), suspect.is_cut_short
 
     while left:
-        first = min(left, key=lambda each: (len(each.symptom.choices), len(open_choices(each)[0]), each.is_cut_short))
-        choices = open_choices(first)
-        counts = Counter(name for each in left for names in each.symptom.choices for name in names)
-        commonest = max(choices, key=lambda names: min(counts[name] for name in names))
+        first = min(left, key=plainness)
+        choices = _open_choices(first, asked)
+        commonest = _commonest_choice(choices, left)
         asked += commonest
-        settled = [each for each in left if each is not first and not all(open_choices(each))]
-        groups.append(ReviewGroup(commonest, outermost(chain(*choices)), [first, *settled]))
-        left = [each for each in left if all(open_choices(each))]
+
+        settled = [first]
+        unsettled = []
+        for suspect in left:
+            if all(_open_choices(suspect, asked)):  # Each of its choices still has a name to ask about.
+                unsettled.append(suspect)
+            elif suspect is not first:
+                settled.append(suspect)
+        groups.append(ReviewGroup(ignore=commonest, matters=outermost(chain(*choices)), suspects=settled))
+        left = unsettled
     return groups
+
+
+def _open_choices(suspect: Suspect, asked: list[str]) -> list[list[str]]:
+    """Return the choices of a suspect without the names that were already asked about, the likeliest first.
+
+    What differs together with a known counter is a likelier explanation than a balance that differs only here.
+    """
+    partly_asked = []
+    unasked = []
+    for names in suspect.symptom.choices:
+        open_names = [name for name in names if not is_inside(name, asked)]
+        if len(open_names) < len(names):
+            partly_asked.append(open_names)
+        else:
+            unasked.append(open_names)
+    return partly_asked + unasked
+
+
+def _commonest_choice(choices: list[list[str]], suspects: list[Suspect]) -> list[str]:
+    """Return the choice whose rarest name occurs most often among these suspects."""
+    counts: Counter[str] = Counter()
+    for suspect in suspects:
+        for names in suspect.symptom.choices:
+            counts.update(names)
+    return max(choices, key=lambda names: min(counts[name] for name in names))
 
 
 def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:

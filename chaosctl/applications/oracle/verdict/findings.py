@@ -45,15 +45,21 @@ def findings_of(
     """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
     in_plan, in_repetitions = _suspects(search, judged, expect.accept)
     repeated: dict[str, Suspect | None] = dict.fromkeys(_repeated_trials(search, judged))
-    repeated |= {each.name: each for each in in_repetitions if not each.symptom.choices}
+    to_review_again = []
+    for suspect in in_repetitions:
+        if not suspect.symptom.choices:
+            repeated[suspect.name] = suspect
+        elif not suspect.key.accepted_as(expect.accept):
+            to_review_again.append(suspect)
+
+    # A difference to review is not corrected by its repetition. That may show other names, and the user must see all.
+    to_review = [each for each in in_plan if each.symptom.choices]
+    others = [each for each in in_plan if not each.symptom.choices]
+    suspects = [*_after_repetitions(others, repeated), *to_review_again, *to_review]
 
     accepted: Counter[str] = Counter()
     not_accepted = []
-    # A difference to review is not corrected by its repetition. That may show other names, and the user must see all.
-    to_review = [each for each in in_plan if each.symptom.choices]
-    again = [each for each in in_repetitions if each.symptom.choices and not each.key.accepted_as(expect.accept)]
-    others = _after_repetitions([each for each in in_plan if not each.symptom.choices], repeated)
-    for suspect in (*others, *again, *to_review):
+    for suspect in suspects:
         if key := suspect.key.accepted_as(expect.accept):
             accepted[key] += 1
         else:
@@ -66,9 +72,8 @@ def findings_of(
             if finding.question:
                 finding.details.append(IGNORE_FIRST)
         findings += [_review(group, search, expect) for group in reviews]
-    return sorted(
-        findings, key=lambda finding: (finding.verdict != "fail", bool(finding.question), not finding.ignore)
-    ), accepted
+    findings.sort(key=_urgency)
+    return findings, accepted
 
 
 def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
@@ -83,9 +88,18 @@ def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Coll
     counts = Counter(done=0, undone=0, neither=0)
     for judgement in by_name.values():
         is_answered = judgement.ending == "unclear" and not open_suspects(judgement, warm_up, accept)
-        if_answered = "neither" if any(each.choices for each in judgement.symptoms) else "undone"
-        counts[if_answered if is_answered else judgement.ending] += 1
+        if not is_answered:
+            counts[judgement.ending] += 1
+        elif any(each.choices for each in judgement.symptoms):
+            counts["neither"] += 1
+        else:
+            counts["undone"] += 1
     return dict(counts)
+
+
+def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
+    """Return a key that sorts failures first and questions last. Differences to review lead the questions."""
+    return finding.verdict != "fail", bool(finding.question), not finding.ignore
 
 
 def _counted(search: Search, judged: Sequence[JudgedRun]) -> Iterator[tuple[int, int, Judgement]]:
@@ -93,7 +107,8 @@ def _counted(search: Search, judged: Sequence[JudgedRun]) -> Iterator[tuple[int,
     for number, (run, (_reference, judgements)) in enumerate(zip(search.runs, judged, strict=True)):
         for position, judgement in enumerate(judgements):
             is_missed_repetition = run.repeats and judgement.trial.not_injected_reason
-            if (run.trials is None or judgement.trial.name in run.trials) and not is_missed_repetition:
+            is_selected = run.trials is None or judgement.trial.name in run.trials
+            if is_selected and not is_missed_repetition:
                 yield number, position, judgement
 
 
@@ -111,8 +126,10 @@ def _suspects(
         if judgement.symptom:
             warm_up = judged[number].reference.warm_up
             suspects = open_suspects(judgement, warm_up, accept)
-            for suspect in suspects or [suspect_of(judgement.trial, judgement.symptom, warm_up)]:
-                found = in_repetitions if search.runs[number].repeats else in_plan
+            if not suspects:
+                suspects = [suspect_of(judgement.trial, judgement.symptom, warm_up)]
+            found = in_repetitions if search.runs[number].repeats else in_plan
+            for suspect in suspects:
                 found.append(replace(suspect, run=number, position=position))
     return in_plan, in_repetitions
 
@@ -148,7 +165,7 @@ def _corrected(group: list[Suspect], repetition: Suspect) -> Iterator[Suspect]:
 def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Search) -> Finding:
     """Return the finding for one cause. It fails the search only if it is confirmed and its symptom has no doubt."""
     confirmed = [suspect for suspect in group if repeated.get(suspect.name)]
-    first = (confirmed or group)[0]
+    first = confirmed[0] if confirmed else group[0]
     symptom = first.symptom
     is_proven = confirmed or _needs_no_repetition(symptom, search)
     return Finding(
@@ -159,7 +176,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
         question=symptom.doubt if symptom.is_question else "",
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
-        details=[*symptom.details, *_doubts(first, group, repeated, search)],
+        details=[*symptom.details, *symptom.advice, *_doubts(first, group, repeated, search)],
         subjects=symptom.subjects,
         rows=_rows(first, group),
         remedy=first.remedy,
@@ -208,7 +225,10 @@ def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: S
 
 
 def _requests_of(group: list[Suspect]) -> list[str]:
-    return sorted({name for suspect in group for name in suspect.fault.requests})
+    names: set[str] = set()
+    for suspect in group:
+        names.update(suspect.fault.requests)
+    return sorted(names)
 
 
 def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:

@@ -50,7 +50,7 @@ class Difference(msgspec.Struct, frozen=True):
     trend: Trend
 
     def staying(self) -> "Difference":
-        """Return this line for a status that should have been only a step on the way."""
+        """Return this line for a status that should have been replaced by a later one."""
         sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
         return msgspec.structs.replace(self, sentence=sentence)
 
@@ -213,7 +213,8 @@ def _common_cells(rows: list[Change], comparison: Comparison) -> list[str]:
     for path in readable_paths(rows[0], comparison):
         texts = {cell_text(row, path) for row in rows}
         if len(texts) == 1:
-            cells.append(f"{path} {texts.pop()}".removeprefix(f"{CALL_LABEL} "))
+            text = texts.pop()
+            cells.append(text if path == CALL_LABEL else f"{path} {text}")
     return cells
 
 

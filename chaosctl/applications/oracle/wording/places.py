@@ -134,18 +134,24 @@ def _racing_reads(calls: list[Hop], hit: int) -> Iterator[int]:
 
     For the held request, that is its last read of the held table, or else of any. The other request repeats that read.
     """
-    reads = [position for position, hop in enumerate(calls) if hop.is_read]
-    before = [position for position in reads if position < hit]
-    if not before:
+    earlier_reads = [position for position in range(hit) if calls[position].is_read]
+    if not earlier_reads:
         return
-    of_held_table = [position for position in before if _table_of(calls[position]) == _table_of(calls[hit])]
-    last = max(of_held_table or before)
-    yield last
+    of_held_table = _reads_of(_table_of(calls[hit]), calls, range(hit))
+    held_read = of_held_table[-1] if of_held_table else earlier_reads[-1]
+    yield held_read
 
-    later = [position for position in reads if position > hit and _table_of(calls[position]) == _table_of(calls[last])]
-    with_same_sql = [position for position in later if calls[position].sql == calls[last].sql]
-    if later:
-        yield min(with_same_sql or later)
+    later_reads = _reads_of(_table_of(calls[held_read]), calls, range(hit + 1, len(calls)))
+    with_same_sql = [position for position in later_reads if calls[position].sql == calls[held_read].sql]
+    if with_same_sql:
+        yield with_same_sql[0]
+    elif later_reads:
+        yield later_reads[0]
+
+
+def _reads_of(table: str, calls: list[Hop], positions: range) -> list[int]:
+    """Return those of the positions at which a call reads this table."""
+    return [position for position in positions if calls[position].is_read and _table_of(calls[position]) == table]
 
 
 def _table_of(hop: Hop) -> str:
@@ -186,19 +192,27 @@ class _Commits:
 
     def __init__(self, calls: list[Hop], expected: list[UsualMessage], trial: Trial) -> None:
         self._trial = trial
-        crashed = trial.fault.failed_service if trial.fault.is_crash else None
         self._expected = [each for each in expected if each.commits and each.is_sql and not each.is_answer]
         self._sent = [hop for hop in calls if hop.commits and hop.sql and not hop.attempt]
-        self._numbers: dict[int, int] = {}  # By the ID of the message.
-        unmatched = dict(enumerate(self._expected, 1))
+        self._numbers = self._match_commits(calls)
+
+    def _match_commits(self, calls: list[Hop]) -> dict[int, int]:
+        """Return the number of each sent commit that matches an expected one, by the ID of its message."""
+        fault = self._trial.fault
         hit_id = next((hop.id for hop in calls if hop.is_hit), math.inf)
+        unmatched = dict(enumerate(self._expected, 1))
+        numbers = {}
         for hop in self._sent:
-            if hop.sender == crashed and hop.id > hit_id:  # A new process may send the same for another reason.
+            is_of_new_process = fault.is_crash and hop.sender == fault.failed_service and hop.id > hit_id
+            if is_of_new_process:  # It may send the same for another reason.
                 continue
-            if number := next((number for number, each in unmatched.items() if _matches(hop, each)), 0):
-                self._numbers[hop.id] = number
-                if hop.fate in ("confirmed", "empty"):  # Otherwise, the program may try it again.
-                    del unmatched[number]
+            number = next((number for number, each in unmatched.items() if _matches(hop, each)), None)
+            if number is None:
+                continue
+            numbers[hop.id] = number
+            if hop.fate in ("confirmed", "empty"):  # Otherwise, the program may try it again.
+                del unmatched[number]
+        return numbers
 
     def note(self, hop: Hop) -> str:
         """Return what became of a message, such as "commit 1 of 3, fault at its answer, lasted"."""
@@ -260,11 +274,16 @@ def _ranges(numbers: list[int]) -> str:
 
 def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> list[LoggedTrace]:
     """Return the different traces of a finding whose trials have these names. Later ones leave out known callers."""
-    trials = [event.trial for each in recordings for event in events_of(each, TrialEnded)]
-    trials += [event.trial for each in recordings for event in events_of(each, ResetTried)]
+    trials = []
+    for recording in recordings:
+        trials += [event.trial for event in events_of(recording, TrialEnded)]
+    for recording in recordings:
+        trials += [event.trial for event in events_of(recording, ResetTried)]
+    injected = [each for each in trials if not each.not_injected_reason]
+
     logged: list[LoggedTrace] = []
     known: set[StackFrame] = set()
-    for trace, occasion in _traces(trial, names, [each for each in trials if not each.not_injected_reason]):
+    for trace, occasion in _traces(trial, names, injected):
         if new := [position for position, frame in enumerate(trace.frames) if frame not in known]:
             logged.append(LoggedTrace(trace.service, trace.error, trace.frames[: new[-1] + 1], occasion))
             known.update(trace.frames)

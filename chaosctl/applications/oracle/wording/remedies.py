@@ -3,10 +3,12 @@
 A question to the user gets none either, because it may be no bug.
 """
 
+from typing import NamedTuple
+
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import Harm
 from chaosctl.applications.oracle.wording.symptoms import Symptom
-from chaosctl.applications.records.trials import Trial, UsualMessage, WarmUp
+from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
 
 _ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
@@ -75,34 +77,65 @@ def _for_hold(symptom: Symptom, trial: Trial) -> str:
     return ""
 
 
-def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
-    """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
-    messages = [message for name in trial.requests for message in warm_up.request(name).messages]
+class _Footprint(NamedTuple):
+    """What the requests of a trial send and commit without a fault."""
+
+    messages: list[UsualMessage]
+    commits: list[UsualMessage]
+    uses_one_store: bool
+    """Whether one program makes all commits, on one server."""
+
+    @property
+    def has_separate_commits(self) -> bool:
+        """Whether there are several commits where one would do."""
+        return self.uses_one_store and len(self.commits) > 1
+
+
+def _footprint_of(trial: Trial, warm_up: WarmUp) -> _Footprint:
+    messages: list[UsualMessage] = []
+    for name in trial.requests:
+        messages += warm_up.request(name).messages
     commits = [message for message in messages if message.commits and not message.is_answer]
     links = {(message.source, message.dest) for message in commits}
     uses_one_store = len(links) == 1 and warm_up.role_of(commits[0].dest) == "server"
-    has_separate_commits = uses_one_store and len(commits) > 1
-    if trial.race and not (symptom.harm is Harm.NOT_ATOMIC and has_separate_commits):
-        return _for_race(symptom, messages)
+    return _Footprint(messages, commits, uses_one_store)
+
+
+def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
+    """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
+    footprint = _footprint_of(trial, warm_up)
+    lacks_transaction = symptom.harm is Harm.NOT_ATOMIC and footprint.has_separate_commits
+    if trial.race and not lacks_transaction:
+        return _for_race(symptom, footprint.messages)
     if symptom.harm is Harm.DOUBLED:
-        return _ONE_CALL if all(warm_up.role_of(name) == "stub" for name in symptom.subjects) else _IDEMPOTENCY_KEY
+        are_only_calls_doubled = all(warm_up.role_of(name) == "stub" for name in symptom.subjects)
+        return _ONE_CALL if are_only_calls_doubled else _IDEMPOTENCY_KEY
 
     # A value that is merely wrong, or a failed assertion, may as well come from a fallback or a job that ran again.
-    was_interrupted = symptom.harm is Harm.WRONG and has_separate_commits and trial.answers[0].is_error
-    if symptom.harm not in (Harm.LOST, Harm.NOT_ATOMIC) and not was_interrupted:
-        return ""
-    if any(message.is_prepare for message in commits):
+    was_interrupted = symptom.harm is Harm.WRONG and footprint.has_separate_commits and trial.answers[0].is_error
+    if symptom.harm in (Harm.LOST, Harm.NOT_ATOMIC) or was_interrupted:
+        return _for_missing_work(symptom, footprint, warm_up.request(trial.requests[0]))
+    return ""
+
+
+def _for_missing_work(symptom: Symptom, footprint: _Footprint, request: KnownRequest) -> str:
+    if any(commit.is_prepare for commit in footprint.commits):
         return _DECISION
-    if uses_one_store:
-        return _ONE_TRANSACTION if commits[0].is_sql else _ONE_COMMAND if has_separate_commits else ""
-    for_missing_work = _LATE_ACK if warm_up.request(trial.requests[0]).is_async else _OUTBOX
-    return "" if symptom.kind == "doubled" else for_missing_work
+    if footprint.uses_one_store:
+        if footprint.commits[0].is_sql:
+            return _ONE_TRANSACTION
+        return _ONE_COMMAND if footprint.has_separate_commits else ""
+    if symptom.kind == "doubled":
+        return ""
+    return _LATE_ACK if request.is_async else _OUTBOX
 
 
 def _for_race(symptom: Symptom, messages: list[UsualMessage]) -> str:
     if not any(message.is_sql for message in messages):
         return _ATOMIC_COMMAND
-    non_sql = [message for message in messages if not message.is_sql]
-    written_keys = {key for message in non_sql for key in message.writes}
+    written_keys: set[str] = set()
+    for message in messages:
+        if not message.is_sql:
+            written_keys.update(message.writes)
     are_only_keys_wrong = written_keys and all(is_among(subject, written_keys) for subject in symptom.subjects)
     return _CACHE if are_only_keys_wrong else _ROW_LOCK

@@ -11,6 +11,7 @@ The template for all but the first part stands beside its invariant, in `rules/i
 
 from collections.abc import Iterable
 from itertools import chain
+from typing import NamedTuple
 
 import msgspec
 
@@ -37,6 +38,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     kind: SymptomKind
     title: str
+    title_parts: list[str] = []
+    """The title before and after its sentence about the first of the `differences`. Empty if it has none."""
     harm: Harm | None = None
     """None if this is not about the request's own data."""
     details: list[str] = []
@@ -53,6 +56,8 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For a difference to review: each list of names with which `expect.ignore` would settle it (`rules/review.py`)."""
     may_be_late: bool = False
     """Whether work is missing that could still come."""
+    advice: list[str] = []
+    """What to change in the experiment if this is no bug."""
     doubt: str = ""
     """Why this may be no bug. Empty if it is proven."""
     is_question: bool = False
@@ -62,8 +67,11 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return this symptom with the differences in these tables and columns first, also in its title."""
         tables = {line.table for line in self.differences if any(is_inside(name, [line.table]) for name in names)}
         lines = sorted(self.differences, key=lambda line: (line.table not in tables, not is_inside(line.name, names)))
-        old, new = (each[0].sentence.format(self.compared_with) for each in (self.differences, lines))
-        return msgspec.structs.replace(self, title=self.title.replace(old, new), differences=lines)
+        title = self.title
+        if self.title_parts:
+            before, after = self.title_parts
+            title = before + lines[0].sentence.format(self.compared_with) + after
+        return msgspec.structs.replace(self, title=title, differences=lines)
 
 
 def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
@@ -72,10 +80,11 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
     facts = _facts(anomaly, differences, diagnosis.subjects, trial)
 
     if between := diagnosis.partial_work:
-        title, where = _title_of_partial_work(between, analysis), ""
+        title = _Title(_title_of_partial_work(between, analysis))
+        where = ""
         details = _first_differences(between, analysis)
     else:
-        title = anomaly.type.title.format_map(facts) + _missing_work_text(anomaly, analysis)
+        title = _title_of(anomaly, facts, analysis)
         where = _wrong_tables_text(differences)
         details = _details(anomaly, analysis)
     if differences or trial.race:
@@ -91,13 +100,17 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
     question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
 
     # Only what is proven names its harm.
-    if diagnosis.is_proven and diagnosis.harm:
-        title = f"{diagnosis.harm}{where}. {title}"
-    if diagnosis.is_proven and diagnosis.may_need_longer_deadline:
-        details.append(DEADLINE_ADVICE)
+    opening = title.opening
+    advice = []
+    if diagnosis.is_proven:
+        if diagnosis.harm:
+            opening = f"{diagnosis.harm}{where}. {opening}"
+        if diagnosis.may_need_longer_deadline:
+            advice.append(DEADLINE_ADVICE)
     return Symptom(
         kind=diagnosis.kind,
-        title=title,
+        title=opening + title.difference + title.closing,
+        title_parts=[opening, title.closing] if title.difference else [],
         harm=diagnosis.harm,
         details=details,
         subjects=diagnosis.subjects,
@@ -107,12 +120,27 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         names=sorted({*anomaly.names(analysis.comparison), *chain(*diagnosis.choices)}),
         choices=diagnosis.choices,
         may_be_late=diagnosis.may_be_late,
+        advice=advice,
         doubt=question if diagnosis.is_question else diagnosis.doubt,
         is_question=diagnosis.is_question,
     )
 
 
 # The title.
+
+
+class _Title(NamedTuple):
+    """A title in three parts, because a review may put another difference into the middle."""
+
+    opening: str
+    difference: str = ""
+    closing: str = ""
+
+
+def _title_of(anomaly: Anomaly, facts: dict[str, object], analysis: TrialAnalysis) -> _Title:
+    templates = anomaly.type.title.partition("{difference}")
+    opening, difference, closing = (template.format_map(facts) for template in templates)
+    return _Title(opening, difference, closing + _missing_work_text(anomaly, analysis))
 
 
 def _facts(anomaly: Anomaly, differences: list[Difference], subjects: list[str], trial: Trial) -> dict[str, object]:
@@ -167,7 +195,8 @@ def _missing_work_text(anomaly: Anomaly, analysis: TrialAnalysis) -> str:
     is_refused = any(answer.is_refusal for answer in analysis.trial.answers)
     if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
         return ""
-    for diff in (each for each in analysis.diffs if each.ending is Ending.NO_FAULT):
+    without_fault = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
+    for diff in without_fault:
         for difference in _differences_from(diff, analysis):
             if difference.trend == "less":
                 return f" Nor is it done: {difference.sentence.format(diff.ending)}"
@@ -207,7 +236,9 @@ def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialA
         columns = reversed_columns(anomaly, analysis)
         differences.sort(key=lambda difference: difference.name not in columns)
     elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
-        columns = {f"{row.table}.{path}" for row in anomaly.rows.surplus for path in analysis.unfinished_paths(row)}
+        columns = set()
+        for row in anomaly.rows.surplus:
+            columns.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
         differences = [each.staying() if each.name in columns else each for each in differences]
         if anomaly.type is invariants.WORK_STUCK:
             differences.sort(key=lambda difference: difference.name not in columns)
