@@ -12,7 +12,7 @@ from typing import NamedTuple
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
 from chaosctl.applications.records.trials import Change
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.reference.behavior import is_among, tables_among
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -91,7 +91,8 @@ class Background:
 
     def for_other_instances(self) -> Idle | None:
         """Return None if each must watch for itself: to wait for late work, or to see which of its replicas leads."""
-        if not self._is_idle_at_once or any(nodes[1:] for nodes in self._client.system.replicas().values()):
+        has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
+        if has_replicas or not self._is_idle_at_once:
             return None
         warm_up, pause_ns = self._warm_up, self._harness.work_pause_ns
         return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns)
@@ -132,21 +133,22 @@ class Background:
 
     def untested_ticks(self, wrong_tables: list[str]) -> set[MessageKind]:
         """Return the possible ticks in a trial that wrote to one of these tables, and to none that a request writes."""
-        messages = [message for request in self._warm_up.requests for message in request.messages]
-        used = {name for message in messages for name in (*message.writes, message.dest)}
-        return {
-            kind
-            for kind, written in self.possible_ticks(self._client.messages_since(0)).items()
-            if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables)
-        } - (self._tested | self.no_ticks)
+        used: set[str] = set()
+        for message in self._warm_up.all_messages():
+            used.update(message.writes)
+            used.add(message.dest)
+        ticks = set()
+        for kind, written in self.possible_ticks(self._client.messages_since(0)).items():
+            if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables):
+                ticks.add(kind)
+        return ticks - (self._tested | self.no_ticks)
 
     async def test_ticks(self, ticks: set[MessageKind]) -> None:
         """Learn those that come again without a request. Only programs that have met no fault may teach that."""
         self._tested |= ticks
         # A timer that has ticked has a shorter period than the run has lasted, with the start of its programs.
         timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
-        messages = (message for request in self._warm_up.requests for message in request.messages)
-        usual = {MessageKind(message.source, message.dest, message.label) for message in messages}
+        usual = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
         watch = await self.watch_for(ticks, timeout_ns)
         self.learn_timers(watch, ticks, usual)
         self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
@@ -171,10 +173,13 @@ class Background:
         kind_of = self._client.kind_of
         exchanges = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
         messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
-        written = {name for names in self.possible_ticks(messages).values() for name in names}
-        changes = [each for each in watch.changes if is_among(each.table, written)]
-        stamped = {table for table in watch.stamped if is_among(table, written)}
-        self._learn(Watch([each for each in messages if kind_of(each) not in kinds_of_requests], changes, stamped))
+        written = set().union(*self.possible_ticks(messages).values())
+        of_timers = Watch(
+            messages=[each for each in messages if kind_of(each) not in kinds_of_requests],
+            changes=[each for each in watch.changes if is_among(each.table, written)],
+            stamped=tables_among(watch.stamped, written),
+        )
+        self._learn(of_timers)
 
     def _learn(self, watch: Watch) -> None:
         client, warm_up = self._client, self._warm_up
@@ -182,8 +187,10 @@ class Background:
         warm_up.idle_changes += watch.changes
         warm_up.idle_stamped = sorted(watch.stamped.union(warm_up.idle_stamped))
         warm_up.polls = sorted({(kind.source, kind.dest) for kind in client.background_kinds})
-        touched = {name for message in watch.messages for name in message.reads | message.writes}
-        warm_up.polled = sorted(touched.union(warm_up.polled))
+        polled = set(warm_up.polled)
+        for message in watch.messages:
+            polled.update(message.reads, message.writes)
+        warm_up.polled = sorted(polled)
 
     async def _watch_after_work(self) -> Watch:
         """Return the first watch that has no late work of the requests so far."""
@@ -202,8 +209,10 @@ class Background:
                 watch = await self._watch_after_draining(drained & watch.drained_tables, length_ns)
             drained |= watch.drained_tables
             tables = {change.table for change in watch.changes if not change.expires}
-            self._is_idle_at_once &= not watch.has_work and earlier_tables in (None, tables)
-            if (not tables and not watch.has_work) or tables == earlier_tables:
+            if watch.has_work or earlier_tables not in (None, tables):
+                self._is_idle_at_once = False
+            is_quiet = not tables and not watch.has_work
+            if is_quiet or tables == earlier_tables:
                 break
             earlier_tables = tables
         return watch
@@ -230,14 +239,16 @@ class Background:
         late = [message for message in activity if message.time_ns > answered_ns]
         earlier = [message for message in activity if message.time_ns <= answered_ns]
         commits = [message for message in earlier if message.commits]
-        return longest_pause_ns([(commits or earlier)[-1], *late])
+        start = commits[-1] if commits else earlier[-1]
+        return longest_pause_ns([start, *late])
 
     def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
         """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
         polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
         for message in idle_messages:
             polls[self._client.kind_of(message)].append(message)
-        return min(IDLE_NS, max((longest_pause_ns(poll) or IDLE_NS for poll in polls.values()), default=0))
+        intervals_ns = [longest_pause_ns(poll) or IDLE_NS for poll in polls.values()]
+        return min(IDLE_NS, max(intervals_ns, default=0))
 
 
 def longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:

@@ -142,7 +142,9 @@ class MoreReferences:
         await client.wait_for_quiet()
         await harness.watcher.begin(set())
         length = crash.restart_after if isinstance(crash, CrashTrial) else Range(0, 0)
-        idle = await self.replicas.aimed_at_one(CrashTrial(request=crash.request, target=program, restart_after=length))
+        idle = await self.replicas.fault_to_inject(
+            CrashTrial(request=crash.request, target=program, restart_after=length)
+        )
         self.schedule.add(idle.model_copy(update={"name": f"crash of {program}, idle"}))
         await client.clock.wait_while(self.schedule.is_busy)
         await client.wait_for_restarts()

@@ -45,15 +45,9 @@ class Probes:
         self._client = harness.client
         self._clock = harness.client.clock
         self._say = say
-        # A scenario is probed up to the trial's request, and further until each program that was hit has done visible
-        # work. A crash of a server concerns them all.
-        steps = [step for step in harness.steps() if step.commits or not step.is_safe]
-        if trial and not (trial.not_injected_reason or _crashes_server(trial, harness.reference)):
-            users = [[step for step in steps if _has_work_of(step, name)] for name in _services_hit(trial)]
-            needed = [step for step in harness.steps() if step.name in trial.requests]
-            needed += [each[0] for each in users if each and set(each).isdisjoint(needed)]
-            steps = sorted(needed, key=lambda step: step.number)
-        self._last_steps = {step.scenario: step for step in steps}.values()
+        # A probe passes through all earlier steps, so each scenario needs only its last one.
+        last_by_scenario = {step.scenario: step for step in _steps_to_probe(harness, trial)}
+        self._last_steps = list(last_by_scenario.values())
 
     async def find_outage(self, recovery: Recovery, *, is_hasty: bool) -> Outage | None:
         """Wait until the application works again. If it does not, restart it, and return what had failed."""
@@ -104,9 +98,12 @@ class Probes:
         """Wait while the jobs of a burst keep ending. A probe passes earlier: it takes their work for its own."""
         if not (self._trial and self._trial.fault.is_burst):
             return
-        steps = [step for step in self._harness.steps() if step.name in self._trial.requests]
-        work = [kind for step in steps for kind in step.background_work]
-        for _ in range(self._trial.fault.injected().extra_requests() if work else 0):
+        work = []
+        for step in self._harness.steps():
+            if step.name in self._trial.requests:
+                work += step.background_work
+        job_count = self._trial.fault.injected().extra_requests() if work else 0
+        for _ in range(job_count):
             since_ns = self._clock.now_ns()
             await self._client.wait_for_messages(since_ns, work)
             if self._client.missing_since(since_ns, work):
@@ -117,8 +114,9 @@ class Probes:
         """Probe each scenario, and return how they fail."""
         unserved = []
         for step in self._last_steps:
+            replica_count = max(len(self._client.replicas_of(each.program)) for each in step.scenario.steps)
             try:
-                for replica in range(max(len(self._client.replicas_of(each.program)) for each in step.scenario.steps)):
+                for replica in range(replica_count):
                     await self._probe(step, replica, work_timeout_ns)
             except Diverged as error:
                 # Trials send so many requests that a healthy application may sell out.
@@ -138,6 +136,25 @@ class Probes:
         if is_read:
             await self._client.wait_for_quiet(step.quiet_ns)
             self.run = await self._harness.read_run([reply], since_ns)
+
+
+def _steps_to_probe(harness: Harness, trial: Trial | None) -> list[Step]:
+    """Return the steps that the probes must reach, with those of each scenario in their order.
+
+    A scenario is probed up to the trial's request, and further until each program that was hit has done visible work.
+    A crash of a server concerns them all.
+    """
+    writing_steps = [step for step in harness.steps() if step.commits or not step.is_safe]
+    if trial is None or trial.not_injected_reason or _crashes_server(trial, harness.reference):
+        return writing_steps
+
+    own_steps = [step for step in harness.steps() if step.name in trial.requests]
+    further_steps = []
+    for service in _services_hit(trial):
+        with_its_work = [step for step in writing_steps if _has_work_of(step, service)]
+        if with_its_work and set(with_its_work).isdisjoint(own_steps):
+            further_steps.append(with_its_work[0])
+    return sorted(own_steps + further_steps, key=lambda step: step.number)
 
 
 def _ends_cleanly(trial: Trial, reference: ReferenceBehavior) -> bool:

@@ -37,7 +37,8 @@ class Replicas:
     def _programs(self) -> dict[str, list[str]]:
         """The nodes of each program that has several."""
         role_of, services = self.harness.reference.warm_up.role_of, self.harness.client.system.replicas()
-        return {name: nodes for name, nodes in services.items() if nodes[1:] and role_of(name) in ("api", "worker")}
+        replicated = {name: nodes for name, nodes in services.items() if len(nodes) > 1}
+        return {name: nodes for name, nodes in replicated.items() if role_of(name) in ("api", "worker")}
 
     # Leaders and leases.
 
@@ -55,7 +56,7 @@ class Replicas:
         One of several equal consumers may get all jobs too, but only a leader polls in another way than the rest.
         """
         client = self.harness.client
-        jobs = {kind for step in self.harness.steps() for kind in step.background_work}
+        jobs = self._background_work()
         workers = {each.source for each in client.without_background(calls) if client.kind_of(each) in jobs}
         if len(workers) != 1:
             return
@@ -66,10 +67,19 @@ class Replicas:
         self.active_polls[name], self._standby_polls[name] = polls - of_others, polls - of_active
         self.harness.reference.warm_up.services[name].has_standby = bool(polls - (of_active & of_others))
 
+    def _background_work(self) -> set[MessageKind]:
+        work: set[MessageKind] = set()
+        for step in self.harness.steps():
+            work.update(step.background_work)
+        return work
+
     def _learn_leases(self, name: str, calls: list[LabelledMessage]) -> None:
         client, reference = self.harness.client, self.harness.reference
-        data = {table for request in reference.warm_up.requests for table in request.writes}
-        data |= {change.table for each in reference.runs for change in reference.scope(each.requests).own(each.changes)}
+        data: set[str] = set()
+        for request in reference.warm_up.requests:
+            data |= request.writes
+        for run in reference.runs:
+            data.update(change.table for change in reference.scope(run.requests).own(run.changes))
         leases = set()
         for call in filter(client.is_background, calls):
             written = {table for table in map(client.name_of, call.writes) if not table.endswith("()")}
@@ -115,7 +125,7 @@ class Replicas:
         active = pollers() if self.active_polls[name] else set(nodes) - pollers()
         return sorted(nodes, key=lambda node: node not in active)
 
-    async def aimed_at_one(self, fault: TrialTable) -> Fault:
+    async def fault_to_inject(self, fault: TrialTable) -> Fault:
         """Return the fault to inject, which hits only the active replica. With `when`, its message chooses one."""
         injected = fault.injected()
         match fault:
@@ -132,7 +142,9 @@ class Replicas:
         client = self.harness.client
         if isinstance(trial.fault, HalfOpenTrial) or trial.hold.hung_s:
             return False  # Even in a single program, one thread of several may wait for ever.
-        nodes = [node for nodes in self._programs.values() for node in nodes if self._may_be_hit(node, trial)]
+        nodes = []
+        for replicas in self._programs.values():
+            nodes += [node for node in replicas if self._may_be_hit(node, trial)]
 
         def is_any_silent() -> bool:
             return not all(self._has_worked(node, fault_end_ns) for node in nodes)
@@ -160,10 +172,13 @@ class Replicas:
         sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
         if self.harness.reference.warm_up.services[service].has_standby:  # It may have the other role by now.
             return any(self.polls.get(each, set()) <= sent for each in self._programs[service])
-        jobs = {kind for step in self.harness.steps() for kind in step.background_work if kind.source == service}
-        return polls <= sent and (not jobs or bool(jobs & sent) or self._polls_for_jobs(service, polls))
+        jobs = {kind for kind in self._background_work() if kind.source == service}
+        if not polls <= sent:
+            return False
+        has_done_job = bool(jobs & sent)
+        return not jobs or has_done_job or self._polls_for_jobs(service, polls)
 
     def _polls_for_jobs(self, service: str, polls: set[MessageKind]) -> bool:
-        messages = (message for request in self.harness.reference.warm_up.requests for message in request.messages)
+        messages = self.harness.reference.warm_up.all_messages()
         deliveries = [each for each in messages if each.is_delivery and each.dest == service]
         return bool(polls) and all((service, each.source, asked_label(each.label)) in polls for each in deliveries)

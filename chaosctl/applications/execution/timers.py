@@ -54,16 +54,27 @@ class TimerWatch:
         self._harness = harness
         self._client = client = harness.client
         self._clock = client.clock
-        self._node, self._server = (held.dest, held.source) if held.is_answer else (held.source, held.dest)
+        if held.is_answer:
+            self._node, self._server = held.dest, held.source
+        else:
+            self._node, self._server = held.source, held.dest
         self._program = client.service_of(self._node)
-        activity = client.activity_since(since_ns)
-        transaction = None if held.is_answer else (held.connection, held.exchange)
-        uncommitted = [each for each in activity if (each.connection, each.exchange) == transaction]
-        earlier = [each for each in activity if each not in uncommitted]
-        self._locked = {name for each in uncommitted if each is not held for name in each.writes}
-        self._written = {name for each in earlier for name in each.writes}
-        self._calls = [each for each in earlier if each.source == self._node and each.commits and not each.is_answer]
         self._usual = {(each.source, each.dest, each.label) for each in request.messages}
+
+        self._locked: set[str] = set()
+        """The tables and keys that the held transaction has written, and not yet committed."""
+        self._written: set[str] = set()
+        """Those that were written outside that transaction, where a timer can see them."""
+        self._calls: list[LabelledMessage] = []
+        """The lasting changes for which the held node has asked outside that transaction."""
+        open_transaction = None if held.is_answer else (held.connection, held.exchange)
+        for message in client.activity_since(since_ns):
+            if (message.connection, message.exchange) != open_transaction:
+                self._written.update(message.writes)
+                if message.source == self._node and message.commits and not message.is_answer:
+                    self._calls.append(message)
+            elif message is not held:  # The held statement has not reached the server, so it has locked nothing.
+                self._locked.update(message.writes)
 
     async def outlast(self, known_causes: set[str]) -> str:
         """Wait until a timer has acted, and return "". Otherwise, return what was waited for in vain.
@@ -75,7 +86,7 @@ class TimerWatch:
         # At a COMMIT, a careful check-back waits for the transaction's locks, and further rounds would do the same.
         has_locks = held.commits and not (held.writes or held.is_answer)
         rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
-        first_ns = last_ns = 0
+        first_ns = last_ns = 0  # When a timer was first and last seen to act.
         rows, looked_ns = await self._rows(), held.time_ns
         while True:
             await clock.sleep(MIN_WORK_PAUSE_NS)
@@ -83,7 +94,8 @@ class TimerWatch:
             is_asked = any(map(self._is_check_back, self._client.activity_since(looked_ns)))
             if is_asked or (rows != old_rows and not self._may_be_usual_work(looked_ns)):
                 last_ns = clock.now_ns()
-                first_ns = first_ns or last_ns
+                if not first_ns:
+                    first_ns = last_ns
             looked_ns = clock.now_ns()
             if first_ns:
                 if self._is_taken_over() or looked_ns > min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns):
@@ -92,18 +104,22 @@ class TimerWatch:
                 return ""
             elif held.is_abandoned:
                 return f"{self._program} gave up waiting before any check-back or sweeper came"
-            elif looked_ns - held.time_ns > (NEXT_ROUND_NS if cause in known_causes else self._limit_ns()):
-                known_causes.add(cause)
-                return f"no check-back or sweeper came within {(looked_ns - held.time_ns) // NS_PER_S} s"
+            else:
+                held_ns = looked_ns - held.time_ns
+                limit_ns = NEXT_ROUND_NS if cause in known_causes else self._limit_ns()
+                if held_ns > limit_ns:
+                    known_causes.add(cause)
+                    return f"no check-back or sweeper came within {held_ns // NS_PER_S} s"
 
     async def _rows(self) -> list[str]:
         """Return the changes in the request's tables, without times. A sweeper's UPDATE may show nowhere else."""
         tables = self._request.writes
-        return sorted(
-            f"{row.table} {row.verb} {[(path, str(new)) for path, (_old, new) in row.cells.items()]}"
-            for row in await self._harness.watcher.read()
-            if is_among(row.table, tables) and not (row.is_foreign or row.expires)
-        )
+        texts = []
+        for row in await self._harness.watcher.read():
+            if is_among(row.table, tables) and not (row.is_foreign or row.expires):
+                new_values = [(path, str(new)) for path, (_old, new) in row.cells.items()]
+                texts.append(f"{row.table} {row.verb} {new_values}")
+        return sorted(texts)
 
     def _is_taken_over(self) -> bool:
         """Return whether another thread has done the whole job. A longer hold might end in the first one's timeout.

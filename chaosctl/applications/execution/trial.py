@@ -123,7 +123,7 @@ class TrialRunner:
     async def _send(
         self, planned: Trial, attempts: Attempts, failover: Failover | None, known_causes: set[str]
     ) -> Trial:
-        fault = (await self.replicas.aimed_at_one(planned.fault)).model_copy(update={"name": planned.name})
+        fault = (await self.replicas.fault_to_inject(planned.fault)).model_copy(update={"name": planned.name})
         injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover, known_causes)
         injected = replace(planned, injection=injection)
         return replace(injected, first_attempt=await attempts.retry_after_error(injected))
