@@ -46,7 +46,7 @@ DOUBT_CHECK = "nothing-in-doubt"
 USUAL_DOUBT_NS = 100 * NS_PER_MS
 """Each participant is in doubt for a round trip, so only a longer doubt raises the alarm."""
 MAX_FLIGHT_NS = 400 * NS_PER_MS
-SAME_MOMENT_NS = 50 * NS_PER_MS
+SAME_MOMENT_NS = 2 * NS_PER_MS
 """Nodes that take the same step within this time share a line of the timeline."""
 
 OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
@@ -164,6 +164,7 @@ class Painter:
         recording = Recording(info, operations, self._for_facts, rows_between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
 
+        ready_ns = first_served_ns(rows)
         cuts: list[list[str]] = []
         for fault in fault_periods(recording, now_ns + 1):
             if fault.end_ns > now_ns:
@@ -176,7 +177,7 @@ class Painter:
             nodes=list(self._nodes(recording, periods, holdings or {})),
             cuts=cuts,
             flights=list(self._flights(rows, now_ns))[:MAX_FLIGHTS],
-            outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns > since_ns],
+            outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns >= max(since_ns, ready_ns)],
             periods=periods,
             timeline=_folded_lines(facts)[-MAX_LINES:],
             alarm=_rival_leaders(recording),
@@ -385,6 +386,12 @@ def exchange_words(call: Call, workload: Workload) -> str:
     else:
         answer = printable(call.error.replace("-", " ") or "no answer")
     return f"{typed_words(call, workload)} → {answer}"
+
+
+def first_served_ns(rows: Rows) -> int:
+    """Return when the cluster first served a client or met a fault. A refusal before that is no outage."""
+    served_ns = next((row.time for row in rows.operations if row.type == "ok"), 0)
+    return min(served_ns, rows.faults[0].time) if rows.faults else served_ns
 
 
 def rows_between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:

@@ -14,7 +14,7 @@ from chaosctl.node.challenge import CardLine, Played
 from chaosctl.play.data import Holdings, tables_in
 from chaosctl.play.engine import Forecast, View
 from chaosctl.play.game import options_of
-from chaosctl.play.picture import exchange_words, rows_between
+from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.wording.formatting import format_measured, span_text
 from chaosctl.runner.result import RunResult
@@ -57,7 +57,7 @@ class JudgedGame(NamedTuple):
             measured = self.run.metrics.find(name)
             if measured and measured.value:
                 amount = format_measured(measured, self.run.metrics[name].unit)
-                prices.append(f"{amount} {words or name.replace('-', ' ')}")
+                prices.append(f"{amount} {words}" if words else f"{name}: {amount}")
         if latency := without_faults.metrics.find("latency-p50"):
             prices.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} usual latency")
         forecast = self.forecast(self.end_ns)
@@ -94,8 +94,10 @@ def client_card(view: View, now_ns: int) -> ClientCard:
         for call in calls[-MAX_ANSWERS:]
     ]
     lines = []
-    if any(map(_is_unserved, calls[:-MAX_ANSWERS])):
-        lines.append(CardLine(f"Not served: {sum(map(_is_unserved, calls))} of {len(calls)} operations.", is_harm=True))
+    ready_ns = first_served_ns(view.rows)
+    unserved = [call for call in calls if _is_unserved(call) and call.ended_ns >= ready_ns]
+    if unserved and len(calls) > MAX_ANSWERS:
+        lines.append(CardLine(f"Not served: {len(unserved)} of {len(calls)} operations.", is_harm=True))
     pattern = view.plan.subject.pattern
     if not (pattern and view.holdings):
         return ClientCard(answers, lines)

@@ -592,9 +592,7 @@ PAXOS = Pattern(
     challenge=Challenge(
         "Make two proposers duel, until one is refused and has to try again.",
         "Stop time, send a proposal to n1 and another to n3, and let time run.",
-        lambda played: (
-            played.reported("refused") and len({each["node"] for each in played.reported("chosen_seen")}) > 1
-        ),
+        lambda played: played.reported("refused") and len(played.confirmed("propose")) > 1,
         moves=("send",),
     ),
     client_card=chosen_values,

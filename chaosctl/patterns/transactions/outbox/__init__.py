@@ -18,7 +18,9 @@ Start with resource_manager.py, which has the three transactions and the relay. 
 directly, unless an experiment gives a node the role `broker` (broker.py).
 """
 
-from chaosctl.node.challenge import Challenge, Remedy
+from collections.abc import Iterator
+
+from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
@@ -26,6 +28,14 @@ from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Com
 from chaosctl.patterns.transactions.outbox.broker import Broker
 from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions, Publish, Push, StepRefused
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
+
+
+def ignored_duplicates(played: Played) -> Iterator[CardLine]:
+    """Yield where the money is, and whether an inbox has kept it from being paid twice."""
+    yield from sum_of_accounts(played)
+    if duplicates := played.reported("absorbed"):
+        yield CardLine(f"{duplicates[-1]['node']} got a message twice, and applied it once.")
+
 
 OUTBOX = Pattern(
     name="outbox",
@@ -82,10 +92,10 @@ OUTBOX = Pattern(
     challenge=Challenge(
         "Get a message delivered twice, and see whether it pays twice.",
         'Drop the next message "delivered", and send n1 a transfer. n1 then still has the row in its outbox.',
-        lambda played: played.reported("absorbed"),
+        lambda played: played.reported("absorbed") and not any(played.tables["outbox"].values()),
         moves=("drop-next", "send"),
         message="delivered",
     ),
-    client_card=sum_of_accounts,
+    client_card=ignored_duplicates,
     remedies={"without the inbox": Remedy(["system.broken=no-dedup"])},
 )
