@@ -36,6 +36,16 @@ from chaosctl.support.user_code import UserCode
 
 pytest_plugins = ["tests.budget", "tests.shards"]
 
+# pytest explains a failed `assert` only in test modules, and in those that it is told about.
+pytest.register_assert_rewrite(
+    "tests.analysis.verdict.judging",
+    "tests.applications.execution.runs",
+    "tests.reports.run_files",
+    "tests.services.experiment.service_files",
+    "tests.services.requests.labelled_run",
+    "tests.tiny_benchmarks",
+)
+
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.
 signal.signal(signal.SIGINT, signal.default_int_handler)

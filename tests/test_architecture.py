@@ -136,6 +136,17 @@ def test_only_the_tests_of_applications_import_them() -> None:
     assert not importers
 
 
+def test_nothing_imports_a_test_module() -> None:
+    """So a test module can be changed or deleted on its own. This searches the text, because parsing takes seconds."""
+    import_statement = re.compile(r"^ *(?:from|import) (?:tests\b|\.)[\w., ]*(?:\([^)]*\))?", re.MULTILINE)
+    forbidden_imports = []
+    for path in sorted((ROOT / "tests").rglob("*.py")):
+        for statement in import_statement.findall(path.read_text(encoding="utf-8")):
+            if re.search(r"\btest_", statement):
+                forbidden_imports.append(f"{path.relative_to(ROOT)}: {statement}")
+    assert not forbidden_imports, "move what tests share into a plain module beside them"
+
+
 SIMULATE_AND_LIST_MODULES = """
 import sys
 from typer.testing import CliRunner

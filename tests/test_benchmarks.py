@@ -1,8 +1,6 @@
 """Every benchmark runs, and the table says what was measured."""
 
 import math
-import subprocess
-import sys
 
 import pytest
 from typer.testing import CliRunner
@@ -10,6 +8,7 @@ from typer.testing import CliRunner
 from benchmarks.__main__ import PAGE, app
 from benchmarks.rows import Row
 from benchmarks.table import SCRIPTS, SUMMARY
+from tests.tiny_benchmarks import assert_tiny_run_works
 
 
 @pytest.fixture(autouse=True)
@@ -48,13 +47,7 @@ SLOW_SCRIPTS = ("crash_points", "growth", "election_timeout", "failure_detectors
     ],
 )
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
-    """A process has only one fork server, so a script must not start it for the tests that follow."""
-    before = PAGE.read_text("utf-8")
-    command = [sys.executable, "-m", "benchmarks", script, "--size=tiny"]
-    result = subprocess.run(command, cwd=PAGE.parents[1], check=False, capture_output=True, text=True)
-    assert result.returncode == 0, result.stderr
-    assert len(result.stdout.splitlines()) > 1
-    assert PAGE.read_text("utf-8") == before
+    assert_tiny_run_works(script)
 
 
 @pytest.mark.parametrize(

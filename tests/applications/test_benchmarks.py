@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests import test_benchmarks
+from tests.tiny_benchmarks import assert_tiny_run_works
 
 
 @pytest.mark.thorough
@@ -12,4 +12,4 @@ from tests import test_benchmarks
     [*(pytest.param(name, marks=pytest.mark.conformance) for name in ("application", "search_time")), "compose"],
 )
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
-    test_benchmarks.test_tiny_run_prints_rows_and_leaves_the_page_alone(script)
+    assert_tiny_run_works(script)

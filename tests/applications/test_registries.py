@@ -3,11 +3,11 @@
 from chaosctl.analysis.history.trials import has_ended_trial, has_warmed_up
 from chaosctl.applications.records.trials import TrialEnded, WarmedUp
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.analysis.verdict import test_verdict
+from tests.analysis.verdict.judging import assert_documented_and_unknown_without_data
 
 
 def test_the_check_is_documented_and_unknown_for_an_empty_recording():
-    test_verdict.test_every_check_is_documented_and_unknown_for_an_empty_recording("changes")
+    assert_documented_and_unknown_without_data("changes")
 
 
 def test_the_core_recognises_the_events_of_trials():

@@ -15,8 +15,8 @@ import yaml
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT, red_suites
 from tests.cli.doc_commands import yaml_blocks
-from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, red_suites
 
 ROOT = Path(__file__).parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text())

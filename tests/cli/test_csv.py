@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT
-from tests.cli.test_folders import chaosctl, write
+from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT
+from tests.cli.commands import chaosctl, write
 
 PAGE = Path(__file__).parents[2] / "docs/ci.md"
 

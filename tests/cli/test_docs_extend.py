@@ -10,22 +10,20 @@ import asyncio
 import json
 import re
 import runpy
-import shlex
 import shutil
 import textwrap
 from pathlib import Path
 
 import pytest
 import trio
-from typer.testing import CliRunner
 
 import chaosctl
-from chaosctl.cli.app import app
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.dask import DaskPool
 from chaosctl.search.seed_job import SeedJob, run_seed
+from tests.cli.commands import ON_PROCESSES, run_chaosctl
 from tests.runner.whole_program import echo_experiment
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
@@ -34,7 +32,6 @@ FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE + REFEREN
 SYNC_LINE = "        await self.store.sync()\n"
 BUGGY_IDS = FILES["ids.py"]
 FIXED_IDS = BUGGY_IDS.replace(SYNC_LINE, "").replace("        await self.reply", f"{SYNC_LINE}        await self.reply")
-ON_PROCESSES = [pytest.mark.processes, pytest.mark.thorough]
 ALWAYS_UNSYNCED = {"disk.sync": "200ms"}  # A node gets a request every 60 ms, so every crash loses a write.
 
 
@@ -46,13 +43,6 @@ def repository(tmp_path):
     for name, text in FILES.items():
         (folder / name).write_text(text)
     return folder
-
-
-def run_chaosctl(line, *, exit_code=0):
-    """Run a chaosctl command line, assert its exit code, and return its output."""
-    result = CliRunner().invoke(app, shlex.split(line), catch_exceptions=False)
-    assert result.exit_code == exit_code, result.output
-    return result.output
 
 
 def simulate(file, overrides=None, **options):

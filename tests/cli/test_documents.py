@@ -9,9 +9,9 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import COMMANDS, app
 from chaosctl.reports.ci.document import schema as report_schema
+from tests.cli.json_schema import SCHEMA, schema_errors
 from tests.conftest import SHORT_PAXOS
 
-SCHEMA = json.loads((Path(__file__).parents[2] / "schemas" / "commands.schema.json").read_text(encoding="utf-8"))
 COMMANDS_WITH_REPORT = {"run", "report", "test"}
 """Commands that print a run's report, which report.schema.json describes."""
 
@@ -29,12 +29,6 @@ def run_json():
         return json.loads(result.stdout.splitlines()[-1])
 
     return invoke
-
-
-def schema_errors(definition, document):
-    """Return how a document violates one of the definitions in the schema."""
-    validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{definition}", "$defs": SCHEMA["$defs"]})
-    return [f"{list(error.path)}: {error.message}" for error in validator.iter_errors(document)]
 
 
 @pytest.mark.thorough

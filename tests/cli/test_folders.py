@@ -8,22 +8,11 @@ import time
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
-from chaosctl.cli.app import app
 from chaosctl.support.errors import BadInput
-from tests.cli.test_ci_reports import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT, is_red
+from tests.cli.commands import chaosctl, write
 from tests.conftest import HANG_TIMEOUT_S
-
-
-def chaosctl(words):
-    return CliRunner().invoke(app, words.split())
-
-
-def write(files):
-    for name, text in files.items():
-        Path(name).parent.mkdir(parents=True, exist_ok=True)
-        Path(name).write_text(text)
 
 
 @pytest.mark.thorough

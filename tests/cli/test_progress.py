@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli import progress, running
 from chaosctl.cli.app import app
-from tests.services.deployment.test_elections import write_followers
+from tests.services.deployment.followers import write_followers
 
 
 def stderr_of_run(results):

@@ -10,8 +10,8 @@ import pytest
 
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 from chaosctl.support.errors import BadInput, MissingRequirement
-from tests.cli.test_ci_reports import PASSING_EXPERIMENT, red_suites
-from tests.cli.test_folders import chaosctl, write
+from tests.cli.ci_results import PASSING_EXPERIMENT, red_suites
+from tests.cli.commands import chaosctl, write
 
 BLAME = re.compile(
     r"Change its|Let it last|Set \w+ =|Raise |should have failed|workload ended|but the threshold|is over\b"

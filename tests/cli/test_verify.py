@@ -8,16 +8,15 @@ import sys
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
 from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.files.stored_run import read_steps
-from chaosctl.cli.app import app
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify.counterexample import write_run
 from chaosctl.search.verify.scope import Scope
 from chaosctl.support.errors import BadInput, ExitCode
-from tests.cli.test_documents import schema_errors
+from tests.cli.commands import stdout_of
+from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -44,18 +43,12 @@ GREETING = Pattern(
 """
 
 
-def run_chaosctl(command, exit_code=ExitCode.PASSED):
-    result = CliRunner().invoke(app, command.split(), env={"COLUMNS": "100"}, catch_exceptions=False)
-    assert result.exit_code == exit_code, result.output
-    return result.stdout
-
-
 @pytest.mark.thorough
 def test_pass_says_how_far_it_holds():
     Path("tcc.toml").write_text(TINY_TCC)
 
-    text = run_chaosctl("verify tcc.toml")
-    run_chaosctl("report --html")
+    text = stdout_of("verify tcc.toml")
+    stdout_of("report --html")
 
     assert re.search(r"operations +timers +crashes +duplicates +slow syncs +states\n +1 +0 +0 +0 +0 +\d+", text)
     for report in (text, Path("results/tcc/verify/verify.html").read_text()):
@@ -68,33 +61,33 @@ def test_pass_says_how_far_it_holds():
 
 def test_too_little_memory_gives_no_verdict():
     Path("tcc.toml").write_text(TINY_TCC)
-    assert "--memory" in run_chaosctl("verify tcc.toml --memory 1MB", ExitCode.UNKNOWN)
+    assert "--memory" in stdout_of("verify tcc.toml --memory 1MB", ExitCode.UNKNOWN)
 
 
 @pytest.mark.thorough
 def test_counterexample_is_a_run_without_metrics():
     Path("tcc.toml").write_text(TINY_TCC + 'system.broken = "unlogged-decision"\n')
 
-    document = json.loads(run_chaosctl("verify tcc.toml --json --html", ExitCode.REGRESSED))
+    document = json.loads(stdout_of("verify tcc.toml --json --html", ExitCode.REGRESSED))
 
     assert schema_errors("verify", document) == []
     run = Path(document["counterexample"]["run"])
     assert f"../{run.name}/report.html" in Path("results/tcc/verify/verify.html").read_text()
-    checked = json.loads(run_chaosctl(f"check {run} --write --json", ExitCode.REGRESSED))
+    checked = json.loads(stdout_of(f"check {run} --write --json", ExitCode.REGRESSED))
     assert (checked["metrics"], checked["availability"]) == ({}, [])
-    assert "byte for byte" in run_chaosctl(f"replay {run}")
-    run_chaosctl("report --junit junit.xml --html")
+    assert "byte for byte" in stdout_of(f"replay {run}")
+    stdout_of("report --junit junit.xml --html")
     assert "<failure" in Path("junit.xml").read_text()
     page = re.sub(r"(?s)<(style|script)>.*?</\1>", "", (run / "report.html").read_text())
-    for report in (run_chaosctl("report --all"), run_chaosctl("report --markdown"), page):
+    for report in (stdout_of("report --all"), stdout_of("report --markdown"), page):
         assert "Every step is shown" in report
         assert not re.search("(?i)availability|timeline|seed|no fault starts", report)
     for name in (run, run / "experiment.toml"):
         with pytest.raises(BadInput, match="as short as it can"):
-            run_chaosctl(f"shrink {name}")
+            stdout_of(f"shrink {name}")
 
     (run / "steps.json").write_text("[1]")
-    assert "invalid run file" in run_chaosctl("report")
+    assert "invalid run file" in stdout_of("report")
 
 
 def test_report_draws_every_step_and_no_lost_message():
@@ -112,7 +105,7 @@ def test_report_draws_every_step_and_no_lost_message():
     heartbeat = read_steps(election, scope.nodes)[-1]  # With its body, which a duplicate must name.
     write_run(scope, 0, [*steps, *[heartbeat] * 69, Step("n3", "crash")], Path("results"))
 
-    report = run_chaosctl("report")
+    report = stdout_of("report")
 
     assert len(re.findall("[◄►]", report)) == 72
     assert report.count("(duplicate)") == 69
@@ -129,13 +122,13 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
     Path("greeting.py").write_text(HOSTILE_PATTERN % claim)
     Path("greeting.toml").write_text('system.pattern = "greeting.py"\nverify = { timers = 0, operations = 0 }')
 
-    text = run_chaosctl("verify greeting.toml --html", exit_code)
+    text = stdout_of("verify greeting.toml --html", exit_code)
 
     assert '1  n2 receives hello from n1: text "<img>' in text
-    report = run_chaosctl(re.search("Draw it: chaosctl (.*)", text)[1])
+    report = stdout_of(re.search("Draw it: chaosctl (.*)", text)[1])
     assert "exits on its own: " in report
     assert "\x1b" not in text + report
-    run_chaosctl(re.search("Repeat it: chaosctl (.*)", text)[1])
+    stdout_of(re.search("Repeat it: chaosctl (.*)", text)[1])
     for page in ("verify/verify.html", "latest/report.html"):
         assert "<img>" not in Path("results/greeting", page).read_text()
 
@@ -153,7 +146,7 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
 )
 def test_bad_input_says_what_to_do(arguments, advice):
     with pytest.raises(BadInput, match=advice):
-        run_chaosctl(f"verify {arguments}")
+        stdout_of(f"verify {arguments}")
 
 
 @pytest.mark.thorough

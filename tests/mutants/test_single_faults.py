@@ -20,7 +20,7 @@ from tests.mutants.single_faults import (
     run_with_fault,
     transaction_bugs,
 )
-from tests.patterns.transactions.test_fault_matrix import place_of
+from tests.patterns.transactions.fault_sites import place_of
 
 MIN_ROWS = 30
 """With fewer, the tests here would say too little."""

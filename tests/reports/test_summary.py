@@ -17,23 +17,13 @@ from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
 from chaosctl.reports.wording.symbols import UNICODE
-from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+from tests.reports.steady_load import OPERATION_TIMES_MS, PASS, REFUSED, add_workload
 
-PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
 UNKNOWN = PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4}
 
 FAULT_START_MS = 1000
 FAULT_END_MS = 2000
-LOAD_END_MS = END_MS - GRACE_MS
-OPERATION_TIMES_MS = range(0, LOAD_END_MS, 10)
-REFUSED = "fail:temporarily-unavailable"
-
-
-def add_workload(builder, outage_ms=range(0)):
-    """Add an operation every 10 ms. Those that begin during the outage fail, and the others succeed."""
-    for at_ms in OPERATION_TIMES_MS:
-        builder.call(at_ms, took_ms=2, outcome=REFUSED if at_ms in outage_ms else "ok")
-    return builder
 
 
 def run_with_isolated_node():

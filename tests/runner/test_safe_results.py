@@ -10,15 +10,10 @@ from base64 import b64encode
 from urllib.parse import quote_plus
 
 import pytest
-from typer.testing import CliRunner
 
-from chaosctl.cli.app import app
 from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.support import masking
-from chaosctl.support.errors import BadInput
-
-CREDENTIAL = 'made-up/4711 "{key}" and more'
-"""A secret with characters that JSON, URLs and templates treat specially."""
+from tests.runner.credentials import CREDENTIAL, run_command
 
 COMMANDS_THAT_READ_RESULTS = ("check", "report", "replay", "shrink")
 
@@ -32,13 +27,6 @@ def _own_environment():
     yield
     for name in set(os.environ) - before:
         del os.environ[name]
-
-
-def run_command(*words):
-    """Return a command's output, followed by its error."""
-    result = CliRunner().invoke(app, list(words))
-    assert isinstance(result.exception, BadInput | SystemExit | None), result.exception
-    return f"{result.output}{result.exception}"
 
 
 @pytest.mark.parametrize(

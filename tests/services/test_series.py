@@ -26,8 +26,8 @@ from chaosctl.services import series
 from chaosctl.services.experiment.timetable import PlannedStep, schedule
 from chaosctl.services.series import RUN_S, drawn_plan
 from chaosctl.support.errors import BadInput
-from tests.cli.test_documents import schema_errors
-from tests.services.experiment.test_default_plan import OPERATIONS, PROGRAM
+from tests.cli.json_schema import schema_errors
+from tests.services.experiment.service_files import OPERATIONS, PROGRAM
 
 
 def write_service(kind="store", bug="none", folder=Path()):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.analysis.checks.consensus.test_takeovers import polled
+from tests.analysis.checks.consensus.polled_leaders import polled
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 DAMAGE = "@500 !n2 file_damaged occurrence=0 how=flip file=log offset=3"

@@ -14,7 +14,7 @@ import pytest
 import chaosctl
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.node.variables import MAX_VARIABLES_BYTES
-from tests.cli.test_docs_extend import ON_PROCESSES, run_chaosctl
+from tests.cli.commands import ON_PROCESSES, run_chaosctl
 
 TOY = """
 import copy, json

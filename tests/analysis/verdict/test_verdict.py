@@ -9,28 +9,22 @@ import msgspec
 import pytest
 
 from chaosctl.analysis import checks
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable, Threshold
 from tests.analysis.checks.recording_builder import END_MS, MS, RecordingBuilder
+from tests.analysis.verdict.judging import SAFETY, assert_documented_and_unknown_without_data, verdict_of
 
 ONE_LEADER = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
 TWO_LEADERS = "n1 became_leader term=1; n2 became_leader term=1; n1 voted term=1 candidate=n1"
 NO_LEADER = "n1 voted term=1 candidate=n1"
 
-SAFETY = "election-safety"
 ONE_VOTE = "one-vote-a-term"
 QUORUM = "quorum-backed"
 
 EXIT_CODES = {"pass": 0, "fail": 1, "unknown": 4}
 """Of a run that is expected to pass. In general, 0 means as expected, 1 not as expected, and 4 undecided."""
-
-
-def _judge(run: RecordingBuilder, expect: ExpectTable | None = None, *, checks=(SAFETY,), metrics=None):
-    """Judge a run. By default it is expected to pass, has one check, and has no metrics."""
-    return judge(run.recording(), expect or ExpectTable(), list(checks), RunMetrics(metrics or {}))
 
 
 def _served_run(events: str, **info_fields) -> RecordingBuilder:
@@ -60,41 +54,41 @@ def _served_run(events: str, **info_fields) -> RecordingBuilder:
 )
 def test_exit_code_compares_the_verdict_with_the_expectation(events, expected, violates, verdict, exit_code):
     expect = ExpectTable(verdict=expected, violates=violates)
-    result = _judge(_served_run(events), expect)
+    result = verdict_of(_served_run(events), expect)
     assert (result.verdict, result.exit_code, result.as_expected) == (verdict, exit_code, exit_code == 0)
 
 
 def test_fail_outranks_unknown():
     run = RecordingBuilder(TWO_LEADERS).fault(from_ms=1000, to_ms=2000, touched=0)
     expect = ExpectTable(verdict="fail", violates=[SAFETY])
-    result = _judge(run, expect, checks=[SAFETY, "one-effective-leader"])
+    result = verdict_of(run, expect, checks=[SAFETY, "one-effective-leader"])
     assert (result.verdict, result.exit_code) == ("fail", 0)
     assert len(result.reasons) == 2  # No operation was sent, and the fault had no effect.
 
 
 def test_unknown_outranks_pass():
     run = _served_run(ONE_LEADER).fault_row("never", why="no node was leader")
-    result = _judge(run)
+    result = verdict_of(run)
     assert (result.verdict, result.exit_code) == ("unknown", 4)
     assert result.why == 'Fault "split" did not start: no node was leader. Change its time or target.'
 
 
 def test_an_expected_failure_names_the_expected_check_first():
     expect = ExpectTable(verdict="fail", violates=[SAFETY])
-    result = _judge(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
+    result = verdict_of(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
     assert result.exit_code == 0
     assert result.why.startswith(f"{SAFETY}: ")
     assert result.why.endswith("Also failed: quorum-backed.")
 
 
 def test_a_run_without_checks_is_unknown():
-    result = _judge(_served_run(ONE_LEADER), checks=[])
+    result = verdict_of(_served_run(ONE_LEADER), checks=[])
     assert (result.verdict, result.exit_code) == ("unknown", 4)
 
 
 def test_the_file_can_add_checks():
     expect = ExpectTable(checks=[ONE_VOTE])
-    result = _judge(_served_run(ONE_LEADER), expect)
+    result = verdict_of(_served_run(ONE_LEADER), expect)
     assert list(result.checks) == [SAFETY, ONE_VOTE]
 
 
@@ -143,14 +137,14 @@ METRIC_WITH_TYPES = MeasuredMetric(unit="", values=[MeasuredValue(value=0.5, sam
 )
 def test_a_threshold_applies_to_the_selected_value(bounds, measured, valid):
     expect = ExpectTable(thresholds=[Threshold(metric="availability", **bounds)])
-    result = _judge(_served_run(ONE_LEADER), expect, metrics={"availability": measured})
+    result = verdict_of(_served_run(ONE_LEADER), expect, metrics={"availability": measured})
     assert result.thresholds[0].result == valid
     assert (result.verdict, result.exit_code) == (valid, EXIT_CODES[valid])
 
 
 def test_threshold_without_a_value_is_unknown():
     expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", max=1.0)])
-    assert _judge(_served_run(ONE_LEADER), expect).verdict == "unknown"
+    assert verdict_of(_served_run(ONE_LEADER), expect).verdict == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -160,19 +154,19 @@ def test_threshold_without_a_value_is_unknown():
 def test_unfinished_interval_is_a_lower_bound(bounds, valid):
     metric = MeasuredMetric(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
     expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", **bounds)])
-    result = _judge(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
+    result = verdict_of(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
     assert result.thresholds[0].result == valid
 
 
 @pytest.mark.parametrize(("value", "exit_code"), [(1.0, 0), (0.1, 1), (None, 4)])
 def test_an_expected_failure_must_meet_its_thresholds(value, exit_code):
     expect = ExpectTable(verdict="fail", violates=[SAFETY], thresholds=[Threshold(metric="availability", min=0.5)])
-    result = _judge(_served_run(TWO_LEADERS), expect, metrics={"availability": _metric(value)})
+    result = verdict_of(_served_run(TWO_LEADERS), expect, metrics={"availability": _metric(value)})
     assert (result.verdict, result.exit_code) == ("fail", exit_code)
 
 
 def test_the_json_verdict_includes_evidence():
-    result = _judge(_served_run(TWO_LEADERS))
+    result = verdict_of(_served_run(TWO_LEADERS))
     document = msgspec.json.decode(msgspec.json.encode(result))
     assert document["checks"][SAFETY]["result"] == "fail"
     assert document["checks"][SAFETY]["evidence"][0]["events"] == ["n1/0/1"]
@@ -181,10 +175,7 @@ def test_the_json_verdict_includes_evidence():
 
 @pytest.mark.parametrize("name", [name for name in checks.CLASSES if name not in checks.DESCRIPTIONS])
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
-    result = _judge(RecordingBuilder(), checks=[name])
-    assert result.checks[name].result == Verdict.UNKNOWN
-    assert "does not fit" not in result.checks[name].why
-    assert checks.describe_check(name)
+    assert_documented_and_unknown_without_data(name)
 
 
 # A busy machine.
@@ -225,7 +216,7 @@ WHY_BUSY = (
 def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdict):
     run = _served_run(events, leader_event="became_leader", pattern="raft")
     expect = ExpectTable(verdict="fail" if violates else "pass", violates=violates)
-    result = _judge(run.events(BUSY), expect, checks=[check])
+    result = verdict_of(run.events(BUSY), expect, checks=[check])
     assert result.verdict == verdict
 
     blames_the_machine = verdict == "unknown"
@@ -247,7 +238,7 @@ def test_script_delays_explain_only_a_missing_failure(events, violates, verdict,
         f" slowdown_needed=3 shortest_timer_ns=20e6 delays={_delays_throughout(length_ms=9)}"
     )
     expect = ExpectTable(verdict="fail", violates=violates)
-    result = _judge(run, expect, checks=[])
+    result = verdict_of(run, expect, checks=[])
     assert (result.verdict, result.exit_code) == (verdict, exit_code)
     assert ("n2 waited 9 ms, but workload.script allows only 5 ms" in result.why) == (exit_code == 4)
 
@@ -257,7 +248,7 @@ LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
 
 def test_late_messages_hide_no_failed_check():
     run = _served_run(NO_LEADER, leader_event="became_leader").events(LATE)
-    assert _judge(run, checks=["leader-in-the-end"]).verdict == "fail"
+    assert verdict_of(run, checks=["leader-in-the-end"]).verdict == "fail"
 
 
 ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeout_key=wait delays=[[1e9,60e6]]"
@@ -292,8 +283,8 @@ def test_a_disturbed_run_says_so_and_withholds_only_margins_that_it_can_explain(
     expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
     measured = {metric: _metric(0.5, samples=100)}
 
-    idle = _judge(_served_run(ONE_LEADER, pattern=pattern), expect, metrics=measured)
-    busy = _judge(_served_run(ONE_LEADER, pattern=pattern).events(event), expect, metrics=measured)
+    idle = verdict_of(_served_run(ONE_LEADER, pattern=pattern), expect, metrics=measured)
+    busy = verdict_of(_served_run(ONE_LEADER, pattern=pattern).events(event), expect, metrics=measured)
 
     assert (idle.verdict, idle.disturbance) == (on_idle_machine, "")
     assert busy.verdict == on_busy_machine
@@ -337,7 +328,7 @@ def test_short_stalls_cause_no_failure_and_are_named_only_if_they_matter(events,
         "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=80e6 timeout_key=wait shortest_timer_ns=20e6"
         f" delays={_delays_throughout(length_ms=60)}"
     )
-    result = _judge(run, expect, checks=[SAFETY], metrics={"availability": _metric(0.5), "lost-writes": _metric(0)})
+    result = verdict_of(run, expect, checks=[SAFETY], metrics={"availability": _metric(0.5), "lost-writes": _metric(0)})
     assert result.verdict == verdict
     named = "The machine was busy: n2 waited 60 ms, which can change the result" if verdict == "unknown" else ""
     assert result.disturbance.partition(".")[0] == named
@@ -347,7 +338,7 @@ def test_short_stalls_cause_no_failure_and_are_named_only_if_they_matter(events,
 @pytest.mark.parametrize("violates", [[], [SAFETY]])
 def test_a_disturbed_run_that_misses_its_expected_bug_is_unknown(event, violates):
     run = _served_run(ONE_LEADER, leader_event="became_leader").events(event)
-    result = _judge(run, ExpectTable(verdict="fail", violates=violates), checks=[SAFETY])
+    result = verdict_of(run, ExpectTable(verdict="fail", violates=violates), checks=[SAFETY])
     assert (result.verdict, result.exit_code) == ("unknown", 4)
 
 
@@ -357,18 +348,18 @@ def test_a_wait_hides_unavailability_only_if_a_timeout_could_expire(allowed_ms, 
         f"!runner machine_busy process=n2 delay_ns=34e6 timeout_ns={allowed_ms}e6 timeout_key=wait delays=[[5e8,34e6]]"
     )
     expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.999)])
-    assert _judge(run, expect, metrics={"availability": _metric(1)}).verdict == verdict
+    assert verdict_of(run, expect, metrics={"availability": _metric(1)}).verdict == verdict
 
 
 def test_saturation_is_not_blamed_on_the_machine():
     run = _served_run(ONE_LEADER).events(f"{ONE_STALL} is_saturated=true slowdown_needed=3; {LATE}; {RATE_NOT_KEPT}")
-    disturbance = _judge(run).disturbance
+    disturbance = verdict_of(run).disturbance
     assert disturbance.startswith("The CPU was saturated by this run's own")
     assert disturbance.endswith("--slowdown 3`.")
 
 
 def test_no_absurd_slowdown_is_advised():
-    verdict = _judge(_served_run(ONE_LEADER).events(f"{ONE_STALL} slowdown_needed=98"))
+    verdict = verdict_of(_served_run(ONE_LEADER).events(f"{ONE_STALL} slowdown_needed=98"))
     assert verdict.disturbance.endswith("Stop other programs and repeat.")
 
 
@@ -377,7 +368,7 @@ def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, leng
     delays = msgspec.json.encode([(number * 500 * MS, length_ms * MS) for number in range(count)]).decode()
     busy = f"!runner machine_busy process=n2 delay_ns={length_ms * MS} timeout_ns={50 * MS} delays={delays}"
     expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.51)])
-    result = _judge(_served_run(ONE_LEADER).events(busy), expect, metrics={"availability": _metric(0.5)})
+    result = verdict_of(_served_run(ONE_LEADER).events(busy), expect, metrics={"availability": _metric(0.5)})
     assert (result.verdict, bool(result.disturbance)) == (verdict, verdict == "unknown")
 
 
@@ -394,11 +385,11 @@ def test_a_check_of_another_protocol_proves_nothing(check, events):
 
 
 def test_cause_ignores_the_details_of_a_run():
-    no_leader = _judge(_served_run(ONE_LEADER).fault_row("never", why="no node was leader"))
-    node_down = _judge(_served_run(ONE_LEADER).fault_row("never", why="n2 was down"))
+    no_leader = verdict_of(_served_run(ONE_LEADER).fault_row("never", why="no node was leader"))
+    node_down = verdict_of(_served_run(ONE_LEADER).fault_row("never", why="n2 was down"))
     assert no_leader.why != node_down.why
     assert no_leader.cause == node_down.cause != ""
 
 
 def test_the_cause_of_a_failure_is_its_check():
-    assert _judge(_served_run(TWO_LEADERS)).cause == SAFETY
+    assert verdict_of(_served_run(TWO_LEADERS)).cause == SAFETY

@@ -21,9 +21,9 @@ from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables
-from tests.applications.execution.test_scenarios import require
+from tests.applications.execution.runs import require
 from tests.conftest import IS_FULL
-from tests.services.requests.test_application import with_program
+from tests.services.requests.experiments import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
 

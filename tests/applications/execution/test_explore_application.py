@@ -11,18 +11,16 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from tests.services.requests.test_application import EXAMPLES, SHOP
+from tests.applications.execution.runs import CHAOSCTL, explore, run_chaosctl
+from tests.services.requests.experiments import EXAMPLES, SHOP
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
-
-CHAOSCTL = [sys.executable, "-m", "chaosctl"]
 
 
 @pytest.fixture
@@ -30,17 +28,6 @@ def servers():
     """Skip the test unless PostgreSQL and Redis are installed."""
     if missing := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(missing)
-
-
-def run_chaosctl(*arguments):
-    return subprocess.run([*CHAOSCTL, *arguments], capture_output=True, text=True, check=False)
-
-
-def explore(*arguments):
-    """Run `chaosctl explore`, and return its JSON result."""
-    process = run_chaosctl("explore", "--json", *arguments)
-    assert process.stdout, process.stderr
-    return json.loads(process.stdout)
 
 
 def explore_and_interrupt(progress, *arguments):

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_holds import copy_example, run_trial
+from tests.applications.execution.runs import copy_example, run_trial
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes, pytest.mark.timeout(600)]
 

@@ -7,51 +7,18 @@ import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.plan.trials import default_plan
-from chaosctl.experiment.toml.dump import as_written
-from chaosctl.experiment.values import toml_text
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_explore_application import run_chaosctl
-from tests.applications.execution.test_scenarios import require
+from tests.applications.execution.runs import LATE_WRITE, copy_example, hold, require, run_chaosctl, run_trial
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
-
-EXAMPLES = Path(__file__).parents[3] / "examples"
-
-
-def hold(request, source, dest, label, **keys):
-    kind = "race" if "against" in keys else "hold"
-    return {"request": request, "kind": kind, "when": {"from": source, "to": dest, "message": label}, **keys}
 
 
 LATE_TRY = hold("POST /orders", "orders", "wallet", "POST /try", until="compensation")
 LATE_CONFIRM = hold("POST /orders", "orders", "wallet", "POST /confirm", until="timeout")
-LATE_WRITE = hold("POST /deposit", "api", "db", "UPDATE accounts", until="lock-expiry", against="itself")
 LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", against="another-user")
 LATE_DEBIT = hold("POST /topups", "bank", "db", "UPDATE accounts", until="timer")
 
 DAMAGE = {"empty-rollback": ".available", "hanging-try": 'stays "tried"', "double-confirm": "wallet.frozen"}
-
-
-def copy_example(name):
-    require("postgresql", "redis")
-    shutil.copytree(EXAMPLES / name, ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns("results"))
-
-
-def run_trial(application, fault, exit_code, *settings):
-    """Run one trial, which the default plan must have, and return the output on one line."""
-    lines = [f'name = "{application}"', f'application = "{application}.toml"', f"set = {toml_text(list(settings))}"]
-    lines += ["[[trials]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
-    Path("trial.toml").write_text("\n".join(lines))
-    process = run_chaosctl("run", "trial.toml")
-    assert process.returncode == exit_code, process.stdout + process.stderr
-
-    reference, _ = judge_trials(read_run(Path("results", application, "latest").resolve()).recording, [])
-    planned = [as_written(trial.fault) for trial in default_plan(reference.warm_up, reference.warm_up.requests)]
-    for each in planned:
-        each.get("when", {}).pop("with_id", None)
-    assert fault in planned
-    return " ".join(process.stdout.split())
 
 
 @pytest.mark.parametrize("bug", DAMAGE)

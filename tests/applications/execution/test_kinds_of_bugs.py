@@ -9,9 +9,8 @@ import pytest
 
 from chaosctl import api
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_explore_application import explore, run_chaosctl
-from tests.applications.execution.test_scenarios import require
-from tests.services.requests.test_application import with_program
+from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.services.requests.experiments import with_program
 
 DOCS = Path(__file__).parents[3] / "docs" / "your-application.md"
 

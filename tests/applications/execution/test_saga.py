@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_explore_application import run_chaosctl
-from tests.applications.execution.test_scenarios import require
-from tests.services.requests.test_application import EXAMPLES
+from tests.applications.execution.runs import require, run_chaosctl
+from tests.services.requests.experiments import EXAMPLES
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
 

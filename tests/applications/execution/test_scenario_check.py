@@ -8,10 +8,10 @@ from chaosctl import api
 from chaosctl.applications.execution.scenario_check import reports_unfinished_work
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reference.redaction import Redactor
-from tests.applications.execution.test_scenarios import require
+from tests.applications.execution.runs import require
 from tests.applications.oracle.recordings import PAY
-from tests.applications.oracle.test_undone import trip
-from tests.services.requests.test_application import with_program
+from tests.applications.oracle.trips import trip
+from tests.services.requests.experiments import with_program
 
 
 @pytest.mark.parametrize(

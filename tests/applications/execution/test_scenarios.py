@@ -13,8 +13,8 @@ import pytest
 
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_explore_application import CHAOSCTL, explore, run_chaosctl
-from tests.services.requests.test_application import EXAMPLES, with_program
+from tests.applications.execution.runs import CHAOSCTL, explore, require, run_chaosctl
+from tests.services.requests.experiments import EXAMPLES, with_program
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
@@ -38,11 +38,6 @@ mail = { start = [PROGRAM, "mail", "{port:80}"], ready = "http://{listen:80}/", 
 api = { start = [PROGRAM, "api", "{port:80}"], ready = "http://{listen:80}/" }
 """,
 )
-
-
-def require(*kinds):
-    if missing := next(filter(None, (load_system(kind).install_command() for kind in kinds)), None):
-        pytest.skip(missing)
 
 
 def explore_notes(bug, *arguments, kind="postgresql"):

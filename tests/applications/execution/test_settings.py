@@ -4,8 +4,8 @@ import pytest
 
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput
-from tests.applications.execution.test_scenarios import require
-from tests.services.servers.test_settings import plan_with
+from tests.applications.execution.runs import require
+from tests.services.servers.plans import plan_with
 
 
 @pytest.mark.conformance

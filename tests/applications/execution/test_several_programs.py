@@ -9,9 +9,8 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.services.linux.scenario_network import isolating_scenarios, network_for_iteration
 from chaosctl.support.errors import ExitCode
-from tests.applications.execution.test_explore_application import explore, run_chaosctl
-from tests.applications.execution.test_scenarios import require
-from tests.services.requests.test_application import with_program
+from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.services.requests.experiments import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

@@ -8,9 +8,8 @@ import pytest
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.trials import ReferenceRunEnded, WarmedUp
-from tests.applications.execution.test_explore_application import explore, run_chaosctl
-from tests.applications.execution.test_scenarios import require
-from tests.services.requests.test_application import with_program
+from tests.applications.execution.runs import explore, require, run_chaosctl
+from tests.services.requests.experiments import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
 

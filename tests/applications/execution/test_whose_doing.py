@@ -11,9 +11,8 @@ from chaosctl.applications.records.trials import ReferenceRunEnded, TrialEnded, 
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError
-from tests.applications.execution.test_holds import LATE_WRITE, copy_example, run_trial
-from tests.applications.execution.test_scenarios import require
-from tests.services.requests.test_application import with_program
+from tests.applications.execution.runs import LATE_WRITE, copy_example, require, run_trial
+from tests.services.requests.experiments import with_program
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(600)]
 

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from chaosctl.applications.records.trials import Answer, FirstAttempt, Outage
+from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     CONFLICT,
     CRASH,
@@ -21,8 +22,7 @@ from tests.applications.oracle.recordings import (
     message,
     new,
 )
-from tests.applications.oracle.test_exploration import explore
-from tests.applications.oracle.test_undone import BOOKED, FAILED, STARTED, at, saga
+from tests.applications.oracle.trips import BOOKED, FAILED, STARTED, at, saga
 
 LOST, DOUBLED = "Acknowledged work is lost", "Acknowledged work is doubled"
 WRONG, NOT_ATOMIC = "An acknowledged request left wrong data", "A failed request was not atomic"

@@ -13,7 +13,7 @@ from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import Trial
 from tests.applications.oracle.recordings import CANCEL, CONFLICT, OK, PAY, app, new
-from tests.applications.oracle.test_undone import BOOKED, FAILED, saga
+from tests.applications.oracle.trips import BOOKED, FAILED, saga
 
 ORDER, PAYMENT = new("orders", total=5), new("payments", amount=5)
 SHOP = app([ORDER, PAYMENT])

@@ -10,6 +10,7 @@ from chaosctl.applications.records.trials import Answer, StackFrame, Stacks, Sta
 from chaosctl.applications.reports.ci import annotations
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     AT_COMMIT,
     CONFLICT,
@@ -23,7 +24,6 @@ from tests.applications.oracle.recordings import (
     new,
     table_of,
 )
-from tests.applications.oracle.test_exploration import explore
 
 TABLES = ["orders", "payments", "feed"]
 ROWS = [new(table, total=5) for table in TABLES]

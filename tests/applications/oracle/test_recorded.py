@@ -3,17 +3,11 @@
 Each file in recorded/ has the reference runs and trials of one search. keep.py adds one.
 """
 
-from dataclasses import replace
-from itertools import groupby
-
 import pytest
 
-from chaosctl.analysis.history.files.log_files import read_rows
-from chaosctl.analysis.history.records import EventRow
-from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_reviews, suspect_of
 from chaosctl.applications.reference.names import outermost
-from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.applications.oracle.judging import judged_instances
 from tests.applications.oracle.keep import FOLDER
 
 CAUSES = {
@@ -72,12 +66,6 @@ CAUSES = {
 
 OBSERVED = {"mlflow", "last-admin-bug", "race-refuses-valid-request-bug"}
 """These give a wrong answer in a race, which fails although nothing is declared."""
-
-
-def judged_instances(name, ignore=(), matters=()):
-    empty = RecordingBuilder().call("pay", 0, 1).recording()
-    instances = groupby(read_rows(FOLDER / f"{name}.jsonl.gz", EventRow), key=lambda row: row.node)
-    return [judge_trials(replace(empty, events=list(events)), ignore, matters) for _instance, events in instances]
 
 
 @pytest.mark.thorough

@@ -10,6 +10,7 @@ import pytest
 from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.records.trials import Answer, ReferenceRun
 from chaosctl.applications.reports.findings_text import lines_to_copy, sections
+from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     AT_COMMIT,
     CONFLICT,
@@ -27,8 +28,7 @@ from tests.applications.oracle.recordings import (
     new,
     with_effects,
 )
-from tests.applications.oracle.test_exploration import explore
-from tests.applications.oracle.test_undone import CHARGE, REFUND, ROOM, at, saga, staged, trip
+from tests.applications.oracle.trips import CHARGE, REFUND, ROOM, at, saga, staged, trip
 
 USUAL = {"tries": 1, "worker": "ann", "meta": {"price": 5, "errors": []}}
 

@@ -13,7 +13,7 @@ from chaosctl.applications.oracle.judge import judge_trial
 from chaosctl.applications.oracle.rules.leftovers import Leftovers
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
 from chaosctl.applications.records.trials import Change
-from tests.applications.oracle.test_recorded import judged_instances
+from tests.applications.oracle.judging import judged_instances
 
 RECORDED_ELSEWHERE = {
     "_skipped_tokens": "fencing-token",

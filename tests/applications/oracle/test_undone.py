@@ -1,35 +1,14 @@
 """A transaction may end done or undone, and nothing in between. Each table lists the endings of one way to write it."""
 
-from dataclasses import replace as replace_fields
-
 import pytest
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Answer, KnownRequest
-from chaosctl.applications.reference.rows import CALL_LABEL
-from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, call, changed, mail, new
-from tests.applications.oracle.test_exploration import explore
+from tests.applications.oracle.judging import explore
+from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, changed, mail, new
+from tests.applications.oracle.trips import BOOKED, CHARGE, FAILED, REFUND, ROOM, SEAT, STARTED, at, saga, staged, trip
 
 ACCEPTED = Answer(status="202")
-
-
-def at(stage, row, **passed):
-    """Return a row that this commit has written first, and that had these values on its way."""
-    return replace(row, stage=stage, passed={path: list(values) for path, values in passed.items()})
-
-
-def staged(run):
-    return replace_fields(
-        run, reference_runs=tuple(replace(each, has_stages=not each.race) for each in run.reference_runs)
-    )
-
-
-def saga(rows, *answer, **fields):
-    return staged(app(rows, *answer, **fields))
-
-
-def trip(status, *passed, **columns):
-    return at(1, new("trips", status=status, currency="EUR", **columns), status=passed)
 
 
 def charge(status, *passed):
@@ -52,11 +31,7 @@ def cart(status, *passed, **columns):
     return at(1, changed("carts", status=("open", status), **columns), status=passed)
 
 
-BOOKED, FAILED, STARTED = trip("booked", "started"), trip("failed"), trip("started")
-ROOM, SEAT = at(3, changed("hotels", free=(9, 8))), at(3, new("seats", flight="LH"))
 CAPTURED, ITEM = charge("captured", "held"), at(1, new("items", price=50))
-CHARGE, REFUND = call(amount=50), call(amount=50)
-REFUND.cells[CALL_LABEL] = None, "POST /refunds"
 DEBIT, CREDIT, BACK = entry(-50, kind="debit"), entry(50, 3, kind="credit"), entry(50, kind="refund")
 TCC = [BOOKED, CAPTURED, ROOM]
 XA = [ROOM, new("decisions", outcome="commit")]

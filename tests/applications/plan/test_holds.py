@@ -1,7 +1,7 @@
 """Which messages the default plan holds until something happens."""
 
 from chaosctl.applications.records.trials import KnownLock, UsualMessage
-from tests.applications.plan.test_plan import ORDER, SELL, ask, charge, places, plan_of, request, transaction
+from tests.applications.plan.warm_ups import ORDER, SELL, ask, charge, places, plan_of, request, transaction
 
 
 def call(label):

@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.applications.records.exploration import ApplicationExploration, Finding, TriedRequest
-from tests.cli.test_documents import SCHEMA
+from tests.cli.json_schema import SCHEMA
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from chaosctl.reports.html import page
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.applications.oracle.recordings import RACE, RESET, table_of, trial_with
 from tests.reports.samples import HOSTILE_TEXT
-from tests.reports.test_request_flow import paid_twice, shop
+from tests.reports.shop_runs import paid_twice, shop
 
 
 def add_trial(run, messages, **fields):

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from chaosctl.support.errors import BadInput
-from tests.services.adapter.test_guard import write_files
+from tests.services.adapter.guarded_program import write_files
 
 pytestmark = pytest.mark.processes
 

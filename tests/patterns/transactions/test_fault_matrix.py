@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault
+from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, PlacedFault
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import text_of
+from tests.patterns.transactions.fault_sites import place_of
 
 MATRIX_PAGE = Path(__file__).with_name("fault-matrix.md")
 ROW_SYNTAX = re.compile(r"\| (?P<id>\w\d\d) \| [^|]+ \| (?P<cases>[^|]+) \| [^|]+ \|")
@@ -80,14 +81,3 @@ def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):
     schedule = (PlacedFault(place_of(place), action),)
     outcome = run_seed(SeedJob(text, seed=1, schedule=schedule))
     assert outcome.verdict == "pass", f"{row_id}: {case}: {outcome.why}"
-
-
-def place_of(text: str) -> FaultSite:
-    """Parse a point (`n1/role.point:pre#1`) or a message (`prepare n1->n2#1`)."""
-    site, _, nth = text.rpartition("#")
-    if " " in site:
-        name, _, ends = site.partition(" ")
-        node, _, dest = ends.partition("->")
-        return FaultSite(node, name, dest, int(nth))
-    node, _, name = site.partition("/")
-    return FaultSite(node, name, "", int(nth))

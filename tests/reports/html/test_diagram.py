@@ -15,7 +15,7 @@ from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.reports.terminal.test_screen import first_screen
+from tests.reports.terminal.screens import first_screen
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]

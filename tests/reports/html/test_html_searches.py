@@ -11,7 +11,7 @@ from chaosctl.reports.html.compare_page import compare_page
 from chaosctl.search.compare.document import as_document
 from tests.conftest import SHORT_PAXOS
 from tests.reports.conftest import CUT_OFF
-from tests.search.compare.test_compare import comparison_of, make_result
+from tests.search.compare.comparisons import comparison_of, make_result
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 

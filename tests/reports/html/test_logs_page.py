@@ -5,7 +5,7 @@ from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.select import Select
 
-from tests.reports.test_logs import ACCESS_LOG, CAUSE, logged
+from tests.reports.service_logs import ACCESS_LOG, CAUSE, logged
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 

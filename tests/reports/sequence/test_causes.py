@@ -13,7 +13,7 @@ from chaosctl.reports.sequence.threads import Sent, entries_between
 from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of
-from tests.reports.sequence.test_sequence import rows_as_text
+from tests.reports.sequence.rows import rows_as_text
 
 RELAY = """
 from chaosctl import Event, Message, Pattern, Role

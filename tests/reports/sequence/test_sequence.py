@@ -15,20 +15,8 @@ from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from tests.conftest import quick_first
-from tests.reports.test_facts import BUILT_IN, Files
-
-
-def rows_as_text(run):
-    """Return each row as "n1>n2,n3 words" or "n1 words". A receiver that a message did not reach is "!n2"."""
-    lines = []
-    for step, *_ in diagram_of(run).rows():
-        who = ",".join(sorted(step.lifelines))
-        if isinstance(step, Arrow):
-            receivers = ["!" * (name in step.lost) + name for name in sorted(step.receivers)]
-            who = f"{','.join(sorted(step.senders))}>{','.join(receivers)}"
-        lines.append(f"{who.replace('client ', 'client')} {step.text}".strip())
-    return lines
-
+from tests.reports.run_files import BUILT_IN, Files
+from tests.reports.sequence.rows import rows_as_text
 
 FIGURES = {
     "two-phase-commit/log-after-send": [

@@ -1,6 +1,5 @@
 """The first screen of `chaosctl run` has one shape, and a folder reads like pytest."""
 
-import io
 import json
 import re
 import shlex
@@ -10,14 +9,13 @@ from pathlib import Path
 
 import jsonschema
 import pytest
-from rich.console import Console
 from typer.testing import CliRunner
 
 from chaosctl.cli import run as run_command
 from chaosctl.cli.app import app
-from chaosctl.reports.terminal import screen
 from tests.reports.samples import failed_run
-from tests.reports.test_request_flow import FAILED_VERDICT, add_payment, paid_twice
+from tests.reports.shop_runs import FAILED_VERDICT, add_payment, paid_twice
+from tests.reports.terminal.screens import first_screen
 
 CRASH = """
 duration = "1s"
@@ -28,12 +26,6 @@ faults = [{ kind = "crash", target = "leader", at = "500ms", restart_after = "30
 """
 STRICT = 'expect.thresholds = [{ metric = "takeover-time", max = "1ms" }, { metric = "availability", min = "50%" }]'
 SCHEMA = Path(__file__).parents[3] / "schemas" / "summary.schema.json"
-
-
-def first_screen(run):
-    file = io.StringIO()
-    screen.render(run, Console(file=file, width=100))
-    return file.getvalue()
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from chaosctl.cli.topics import TOPICS
 from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
-from tests.reports.terminal.test_screen import first_screen
+from tests.reports.terminal.screens import first_screen
 
 POINTS = {
     "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],

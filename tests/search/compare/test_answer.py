@@ -10,7 +10,7 @@ from chaosctl.reports.searches.compare_answer import sentences
 from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.wording.symbols import ASCII
 from chaosctl.search.compare.document import as_document
-from tests.search.compare.test_compare import comparison_of, label, make_result
+from tests.search.compare.comparisons import comparison_of, label, make_result
 
 ANSWER = "With hot=1, tcc completed 487 operations per second, and xa only 125"
 

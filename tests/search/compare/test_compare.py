@@ -10,13 +10,13 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
+from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.analysis.metrics.clients import Window
 from chaosctl.cli.app import app
 from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns, prepare_process_runs
+from chaosctl.search.compare import Column, ColumnJob, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns
 from chaosctl.search.compare.document import as_document, describe_regressions
 from chaosctl.search.compare.over_time import Timeline
@@ -25,34 +25,7 @@ from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.conftest import SHORT_PAXOS, plan_of
-
-
-def short_experiment():
-    return plan_of(SHORT_PAXOS, 0).experiment
-
-
-def make_result(seed, verdict="pass", expected="pass", **metrics):
-    """Return the result of one run. `lost_writes__all` sets the metric "lost-writes/all"."""
-    named = {name.replace("__", "/").replace("_", "-"): value for name, value in metrics.items()}
-    return ColumnResult(
-        seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named
-    )
-
-
-def label(value, key=""):
-    return (LabelPart(key=key, value=value),)
-
-
-def comparison_of(*columns, runtime="simulation", **options):
-    """Return a comparison of columns, each a list of results."""
-    filled_columns = []
-    for number, results in enumerate(columns):
-        column = Column(label(f"column-{number}"), (), short_experiment())
-        column.results = {result.seed: result for result in results}
-        filled_columns.append(column)
-
-    seeds = range(max(len(results) for results in columns))
-    return Comparison(filled_columns, seeds, runtime, **options)
+from tests.search.compare.comparisons import comparison_of, label, make_result, short_experiment
 
 
 def rate(first, other, name="availability__all"):

@@ -9,7 +9,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
 from chaosctl.search.shrink.single_messages import record, with_single_messages
 from tests.conftest import plan_of
-from tests.reports.sequence.test_sequence import rows_as_text
+from tests.reports.sequence.rows import rows_as_text
 
 SELFISH = """
 from chaosctl import Message, Pattern, Role

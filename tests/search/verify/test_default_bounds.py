@@ -15,8 +15,8 @@ from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.document import conclude
 from chaosctl.support.errors import ExitCode
-from tests.cli.test_documents import schema_errors
-from tests.cli.test_verify import run_chaosctl
+from tests.cli.commands import stdout_of
+from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
 from tests.search.verify.conftest import result_of, work, write_toy
 
@@ -244,12 +244,12 @@ def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, 
 def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     Path("ids.toml").write_text(ids_file("wraps"))
 
-    text = run_chaosctl(f"verify ids.toml --workers 2 --time {HANG_TIMEOUT_S}s --html", ExitCode.REGRESSED)
+    text = stdout_of(f"verify ids.toml --workers 2 --time {HANG_TIMEOUT_S}s --html", ExitCode.REGRESSED)
 
     assert not multiprocessing.active_children()
     assert re.search(r"Seed \d+ of the swarm violates unique-ids", text)
-    assert "unique-ids" in run_chaosctl(re.search("repeat chaosctl (.*)", text)[1], ExitCode.REGRESSED)
-    assert "unique-ids" in run_chaosctl(re.search("next +chaosctl (.*)", text)[1])
+    assert "unique-ids" in stdout_of(re.search("repeat chaosctl (.*)", text)[1], ExitCode.REGRESSED)
+    assert "unique-ids" in stdout_of(re.search("next +chaosctl (.*)", text)[1])
     document = json.loads(Path("results/ids/verify/verify.json").read_text())
     assert schema_errors("verify", document) == []
     run = Path(document["swarm"]["groups"][0]["run"])

@@ -6,9 +6,9 @@ import pytest
 
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.reports.searches import verify_text
-from tests.cli.test_docs_extend import run_chaosctl
+from tests.cli.commands import run_chaosctl
+from tests.search.verify.brute_force import ADDER, GENERATED, histories_of_brute_force
 from tests.search.verify.conftest import result_of, search_of, verify, work, write_toy
-from tests.search.verify.test_exhaustive import ADDER, GENERATED, histories_of_brute_force
 
 SEEN = set()
 

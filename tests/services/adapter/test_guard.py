@@ -17,57 +17,11 @@ from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
+from tests.services.adapter.guarded_program import write_files
 
 pytestmark = pytest.mark.processes
 needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a connection back")
 
-PROGRAM = """
-import os, socket, subprocess, sys, time
-from http.server import BaseHTTPRequestHandler, HTTPServer
-
-def write(address):
-    connection = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.getaddrinfo(*address)[0][0])
-    connection.connect(address)
-    connection.sendall(b"INCR orders")
-    return connection
-
-def act(moment):
-    if moment == os.environ["MOMENT"]:
-        exec(open("action.py").read(), globals())
-
-class Api(BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.end_headers()
-
-    def do_POST(self):
-        if os.environ["MOMENT"] == "child":
-            subprocess.run([sys.executable, __file__, "child"], env={"MOMENT": "child"}, start_new_session=True)
-        with open("orders", "a") as orders:
-            print(self.path[1:], file=orders)
-        self.do_GET()
-
-act(sys.argv[1])
-if sys.argv[1] == "start":
-    HTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
-"""
-
-EXPERIMENT = """name = "real"
-duration = "200ms"
-grace = "0s"
-settle = "0s"
-faults = []
-workload = { rate = 10, timeout = "30s" }
-expect.effects.order.command = ["cat", "orders"]
-expect.pending.nothing.command = ["echo", "0"]
-[system.services]
-migration = { start = [PYTHON, "app.py", "migration"], once = true }
-seed = { start = [PYTHON, "app.py", "seed"], once = true, after = "api" }
-[system.services.api]
-start = [PYTHON, "app.py", "start", "{port:80}"]
-ready = "http://{listen:80}/"
-operations.order = { post = "/{id}" }
-""".replace("PYTHON", json.dumps(sys.executable))
 
 HARMLESS_CONNECTIONS = """
 own = socket.create_server(("127.0.0.1", 0))
@@ -79,11 +33,6 @@ assert all(socket.socket(socket.AF_UNIX).connect_ex(name) for name in ("stale.so
 assert socket.socket().connect_ex(("127.0.0.1", 1))
 socket.socket(type=socket.SOCK_DGRAM).connect_ex(("203.0.113.1", 80))
 """
-
-
-def write_files(action):
-    for name, text in {"orders": "", "app.py": PROGRAM, "action.py": action, "real.toml": EXPERIMENT}.items():
-        Path(name).write_text(text)
 
 
 def notes_of_run(moment, action, *overrides):

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.logs import read_log
-from tests.runner.test_safe_results import CREDENTIAL, run_command
+from tests.runner.credentials import CREDENTIAL, run_command
 
 LEAKY_SERVICE = """
 import json, os, sys

@@ -9,7 +9,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.services.experiment.default_plan import default_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.errors import BadInput
-from tests.services.experiment.test_single_service import assert_survives_a_dump, service_file
+from tests.services.experiment.service_files import assert_survives_a_dump, service_file
 
 COMPACT = 'actions.compact = { post = "/compact" }'
 UPGRADE = 'actions.upgrade = { start = ["./kvd2", "{listen:8080}", "--join {peer:8080}"] }'

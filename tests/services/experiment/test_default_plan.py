@@ -4,8 +4,6 @@ The service is planted_service.py, which explains the bugs. It can act as a stor
 operations that the experiment lists decide the workload and the checks.
 """
 
-from pathlib import Path
-
 import pytest
 
 from chaosctl.analysis.history.calls import workload_calls
@@ -16,29 +14,10 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import ends_as, skip_at_end
+from tests.services.experiment.service_files import OPERATIONS, PROGRAM
 
 pytestmark = pytest.mark.processes
 
-PROGRAM = Path(__file__).with_name("planted_service.py")
-OPERATIONS = {
-    "store": """
-        read = { post = "/read/{key}", missing = 404 }
-        write = { post = "/write/{key}/{value}" }
-        cas = { post = "/cas/{key}/{from}/{to}" }
-    """,
-    "counter": """
-        read = { post = "/read/total" }
-        add = { post = "/add/{delta}" }
-    """,
-    "queue": """
-        enqueue = { post = "/enqueue/{value}" }
-        dequeue = { post = "/dequeue", missing = 404 }
-    """,
-    "lock": """
-        acquire = { post = "/acquire/{owner}" }
-        release = { post = "/release/{owner}" }
-    """,
-}
 
 DEFAULT_RATE = 30
 """Operations per second."""

@@ -12,30 +12,11 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
-
-READ = 'read = { get = "/kv/{key}", missing = 404 }'
-WRITE = 'write = { put = "/kv/{key}", body = "{value}" }'
+from tests.services.experiment.service_files import READ, WRITE, assert_survives_a_dump, service_file
 
 NODE_PROGRAM_FILE = (
     'name = "mine"\nduration = "2s"\nsystem = { command = ["./mine"], nodes = 3 }\nworkload.kind = "echo"\n'
 )
-
-
-def service_file(
-    operations=f"{READ}\n{WRITE}", *, start='"./kvd", "{listen:8080}"', top_level="", service_keys="", duration="12s"
-):
-    """Return a file with a service. `top_level` adds lines at its top, and `service_keys` to `[system.service]`."""
-    duration_line = f'duration = "{duration}"' if duration else ""
-    return f"""name = "mine"
-{duration_line}
-{top_level}
-[system.service]
-start = [{start}]
-ready = "http://{{listen:8080}}/health"
-{service_keys}
-[system.service.operations]
-{operations}
-"""
 
 
 def running_service_file(endpoints, nodes="", faults="[]"):
@@ -62,11 +43,6 @@ duration = "12s"
 kind = "{kind}"
 options = {{ {options} }}
 """
-
-
-def assert_survives_a_dump(experiment):
-    """The file that chaosctl writes into a run's folder has all defaults, and must load as the same experiment."""
-    assert load(dump(experiment), catalogue()) == experiment
 
 
 # Defaults.

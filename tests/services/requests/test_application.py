@@ -4,8 +4,6 @@ Each experiment below runs a small program that lies beside this file, and whose
 In an experiment, `effects` list the requests that left a trace, and `pending` counts unfinished work.
 """
 
-from pathlib import Path
-
 import pytest
 
 from chaosctl.analysis.history.calls import calls_of, workload_calls
@@ -16,42 +14,10 @@ from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
 from tests.conftest import ends_as, fails_given_time, skip_at_end
+from tests.services.requests.experiments import EXAMPLES, HERE, SHOP, with_program
 
 pytestmark = pytest.mark.processes
 
-HERE = Path(__file__).parent
-EXAMPLES = HERE.parents[2] / "examples"
-
-
-def with_program(file, experiment):
-    """Return an experiment in which the word PROGRAM has become the command of a program, by default one here."""
-    return experiment.replace("PROGRAM", f'"python3", "{HERE / file}"')
-
-
-SHOP = with_program(
-    "planted_application.py",
-    """name = "planted"
-duration = "3s"
-stepwise = true
-grace = "0s"
-settle = "1s"
-faults = [{ kind = "reset", from = "bank", to = "worker", at = "1s", duration = "2s" }]
-workload = { rate = 5, timeout = "10s" }
-system.environment.BANK_PORT = "{bank:80|port}"
-[system.services]
-migrate = { start = [PROGRAM, "migrate"], once = true }
-worker = { start = [PROGRAM, "worker"] }
-bank = { start = [PROGRAM, "bank", "{port:80}"], ready = "http://{listen:80}/" }
-[system.services.api]
-start = [PROGRAM, "api", "{port:80}"]
-ready = "http://{listen:80}/"
-operations.order = { post = "/{id}", answer = "order", retries = 1 }
-[expect]
-effects.order = { command = ["cat", "orders"] }
-effects.payment = { get = "/", service = "bank", answer = "payments.*.order" }
-pending.backlog = { get = "/", service = "api", answer = "backlog" }
-""",
-)
 
 CONSUMER = with_program(
     "planted_consumer.py",

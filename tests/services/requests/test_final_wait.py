@@ -4,7 +4,7 @@ import pytest
 
 from chaosctl.analysis.history.effects import Reading
 from chaosctl.services.requests.application import FinalWait
-from tests.analysis.checks.transactions.test_effects import SECOND
+from chaosctl.support.units import NS_PER_S
 
 
 @pytest.mark.parametrize(
@@ -21,10 +21,10 @@ from tests.analysis.checks.transactions.test_effects import SECOND
 )
 def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplete, deadline, expected):
     """`pending` gives the length of the queue at each second. `expected` is when and why the wait ends."""
-    wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=deadline * SECOND)
+    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, deadline_ns=deadline * NS_PER_S)
     for now in range(200):
         reading = Reading(pending={"queue": pending(now)} if pending else {})
-        ending = wait.add_reading(reading, incomplete, now * SECOND)
+        ending = wait.add_reading(reading, incomplete, now * NS_PER_S)
         if ending:
             break
     assert (now, ending) == expected
@@ -33,9 +33,9 @@ def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplet
 @pytest.mark.parametrize(("incomplete", "stall", "overtime"), [(1, 1, 3), (1, 100, 30), (0, 1, 0)])
 def test_the_final_wait_makes_up_for_a_busy_machine_before_it_calls_an_effect_lost(incomplete, stall, overtime):
     """A stall costs three times its length."""
-    wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=0)
+    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, deadline_ns=0)
     idle = Reading(pending={"queue": 0})
     end = next(
-        now for now in range(200) if wait.add_reading(idle, incomplete, now * SECOND, [(SECOND, stall * SECOND)])
+        now for now in range(200) if wait.add_reading(idle, incomplete, now * NS_PER_S, [(NS_PER_S, stall * NS_PER_S)])
     )
-    assert (end, wait.overtime_ns) == (5 + overtime, overtime * SECOND)
+    assert (end, wait.overtime_ns) == (5 + overtime, overtime * NS_PER_S)

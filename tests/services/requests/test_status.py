@@ -7,7 +7,7 @@ import pytest
 from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import BadInput
-from tests.services.requests.test_labels import Run
+from tests.services.requests.labelled_run import Run
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("status")]
 

@@ -1,0 +1,22 @@
+"""Judges recordings that are built by hand."""
+
+from chaosctl.analysis import checks
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.experiment.model import ExpectTable
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+SAFETY = "election-safety"
+
+
+def verdict_of(run: RecordingBuilder, expect: ExpectTable | None = None, *, checks=(SAFETY,), metrics=None):
+    """Judge a run. By default it is expected to pass, has one check, and has no metrics."""
+    return judge(run.recording(), expect or ExpectTable(), list(checks), RunMetrics(metrics or {}))
+
+
+def assert_documented_and_unknown_without_data(name):
+    result = verdict_of(RecordingBuilder(), checks=[name])
+    assert result.checks[name].result == Verdict.UNKNOWN
+    assert "does not fit" not in result.checks[name].why
+    assert checks.describe_check(name)

@@ -1,0 +1,168 @@
+"""The built-in experiments, and a reader of their runs that shares no code with the reports."""
+
+import gzip
+import json
+import re
+
+import pytest
+
+from tests.analysis.metrics.run_builder import MS
+from tests.conftest import EXPERIMENTS, HERE, text_of
+
+SERVERS = {
+    name: re.findall('= "(redis|postgresql|mariadb)"', text_of(name))
+    for name, path in EXPERIMENTS.items()
+    if not path.is_relative_to(HERE)
+}
+"""The servers that each built-in experiment of a pattern needs."""
+BUILT_IN = [name for name, servers in SERVERS.items() if not servers]
+
+FAULT_WORDS = {
+    "crash": "crash",
+    "pause": "paused",
+    "partition": "partition",
+    "delay": "delayed|held back",
+    "loss": "lost",
+    "duplicate": "twice",
+    "reorder": "reordered",
+    "bandwidth": "limited",
+    "disconnect": "connections",
+}
+"""What the first line of a fault says, if that is not the name of its kind."""
+
+
+class Files:
+    """The plain rows of a run, and what follows from them."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.info = json.loads((folder / "run.json").read_text())["declared"]
+        self.events = self.rows("events.jsonl.gz")
+        self.faults = self.rows("faults.jsonl")
+        self.calls = []
+        open_calls = {}
+        for row in self.rows("history.jsonl"):
+            if row["type"] == "invoke":
+                row.setdefault("home", row["node"])
+                due = row["time"] - row.get("waited", 0)
+                open_calls[row["process"]] = row | {"due": due, "end": due + round(self.info["timeout"] * 1e9)}
+                self.calls.append(open_calls[row["process"]])
+            else:
+                call = open_calls.pop(row["process"])
+                call["is_in_time"] = (row["type"] == "ok" or row.get("refused")) and row["time"] <= call["end"]
+                call["end"] = min(row["time"], call["end"])
+                call["completed"] = row["time"]
+        self.calls = [call for call in self.calls if not call.get("final") and not call.get("probe")]
+
+    def rows(self, name):
+        with (gzip.open if name.endswith(".gz") else open)(self.folder / name) as file:
+            return [json.loads(line) for line in file]
+
+    def leader_lines(self):
+        """Return the exact lines about leaders."""
+        lines, leaders, dead = [], set(), set()
+        for row in self.events:
+            node, fields = row["node"], row.get("fields", {})
+            if row["event"] in ("killed", "exited"):
+                leaders.discard(node)
+                dead.add((node, fields.get("incarnation", row.get("incarnation", 0))))
+            elif row["event"] == self.info["leader_event"] and (node, row.get("incarnation", 0)) not in dead:
+                leaders.add(node)
+                term = fields.get("term", fields.get("epoch"))
+                regions = [region for region, nodes in self.info["regions"].items() if node in nodes]
+                name = f"{node} ({regions[0]})" if regions else node
+                lines.append((row["time"], f"{name} leads (term {term})" if term else f"{name} leads"))
+            elif row["event"] == self.info["stepped_down_event"] and node in leaders:
+                leaders.remove(node)
+                lines.append((row["time"], f"{node} steps down"))
+        return lines
+
+    def loss_lines(self):
+        """Return the exact line about messages that no fault lost."""
+        rows = self.rows("messages.jsonl.gz")
+        times = [row["time"] for row in rows if row.get("why") == "loss" and not row.get("faults")]
+        if len(times) > 1:
+            return [(times[0], f"[network] loses {len(times)} messages, the last at {times[-1] / 1e9:.3f} s")]
+        return [(time, "[network] loses 1 message") for time in times]
+
+    def milestone_patterns(self):
+        """Yield a time and a regular expression for the first milestone of each kind."""
+        for name in self.info["milestones"]:
+            if rows := [row for row in self.events if row["event"] == name]:
+                count = len({row["id"] for row in rows})
+                start = f"^{rows[0]['node']} {self.info['event_captions'][name].split()[0]}"
+                yield rows[0]["time"], f"{start}.*first of {count} times" if count > 1 else start
+
+    def fault_patterns(self):
+        """Yield a time and a regular expression for each line that the faults must have."""
+        starts = [row for row in self.faults if row["phase"] == "applied"]
+        ends = {row["occurrence"]: row for row in self.faults if row["phase"] == "healed"}
+        if not starts and not any(self.milestone_patterns()):
+            yield 0, "no fault starts"
+        for start in starts:
+            end, kind = ends[start["occurrence"]], start["kind"]
+            if not end.get("touched"):
+                yield start["time"], f'"{start["name"]}" starts, but '
+            elif start["fault"].get("match", {}).get("count"):
+                messages = self.rows("messages.jsonl.gz")
+                hit = next(row["id"] for row in messages if start["occurrence"] in row.get("faults", ()))
+                yield next(row["time"] for row in messages if row["id"] == hit), FAULT_WORDS[kind]
+            else:
+                named = min(start["groups"], key=len) if start.get("groups") else []
+                named = start["targets"] if kind in ("crash", "pause") else named
+                nodes = "".join(rf"(?=.*\b({node}|\d+ nodes)\b)" for node in named)
+                yield start["time"], f"{nodes}.*({FAULT_WORDS.get(kind, kind)})"
+                if kind == "crash" or end["time"] > start["time"]:
+                    verb = {"crash": "restart", "pause": "resume"}.get(kind)
+                    if end.get("is_cut_short"):
+                        yield end["time"], f"{nodes}chaosctl {verb}s" if verb else f"chaosctl (ends|heals) .*{kind}"
+                    else:
+                        yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
+
+    def check_outage(self, time, f, nodes, length):
+        """Check "not served for `length`", or "served again" if there is no length."""
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
+        answers = [call["end"] for call in calls if call.get("is_in_time")]
+        if length is None:
+            assert time in answers
+            return
+        rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
+        next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
+        assert length <= next_answer - time + rounding_ns, "no answer interrupts it"
+        assert any(call["due"] <= time <= call["end"] for call in calls), "it begins with a client that asks"
+        failures = [call["due"] for call in calls if not call.get("is_in_time") and time <= call["end"] < next_answer]
+        assert nodes or length + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
+
+    def check_share(self, start, end, f, nodes, percent):
+        """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
+        fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
+        due = [call for call in calls if start <= call["due"] < end]
+        unsure = [
+            call for call in calls if any(call["due"] <= edge <= call["end"] for edge in (start, end, *fault_ends))
+        ]
+        served = sum(bool(call.get("is_in_time")) for call in due)
+        assert 0 <= percent < 100
+        assert percent / 100 == pytest.approx(served / len(due), abs=0.01 + (1 + len(unsure)) / len(due))
+
+    def confirms_overload(self, start, text):
+        """Return whether a line is about an overload, which must then be true."""
+        if not (match := re.fullmatch(r"(\S+) is overloaded until (\S+) s", text)):
+            return False
+        node, end = match[1], float(match[2]) * 1e9
+        rows = [row for row in self.events if (row["node"], row["event"]) == (node, "cpu_used")]
+        busy_ns = sum(row["fields"]["busy_ns"] for row in rows if start < row["time"] <= round(end))
+        assert busy_ns == pytest.approx(end - start, rel=0.05)
+        assert any(start <= call["due"] <= end and not call.get("is_in_time") for call in self.calls)
+        return True
+
+    def check_leaders(self, time, nodes):
+        for node in nodes:
+            said = [text for at, text in self.leader_lines() if at <= time and text.startswith(f"{node} ")]
+            assert " leads" in said[-1]
+
+    def check_lost_writes(self, time, count):
+        lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
+        assert count == next(value["value"] for value in lost if value["phase"] == "all")
+        acknowledgements = [row["time"] for row in self.events if row["event"] == "message_acknowledged"]
+        assert time in (acknowledgements or [call.get("completed") for call in self.calls])
