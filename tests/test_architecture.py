@@ -1,4 +1,4 @@
-"""Structural rules of the source code: layering, import cycles, docstrings, and what each pattern must include."""
+"""Structural rules of the source code: layering, import cycles, and docstrings."""
 
 import ast
 import re
@@ -19,7 +19,7 @@ from chaosctl.node.vocabulary import event_names
 from chaosctl.node.wire import tag_of
 from chaosctl.patterns import load_pattern
 from chaosctl.support import garbage_collector
-from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
+from tests.conftest import SHIPPED_PATTERNS
 
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "chaosctl"
@@ -243,21 +243,6 @@ def test_broad_excepts_are_few() -> None:
     ]
     assert set(packages) <= {"support", "analysis", "runner", "search", *EXTENSIONS}
     assert len(packages) <= MAX_BROAD_EXCEPTS
-
-
-@pytest.mark.parametrize("name", SHIPPED_PATTERNS)
-def test_pattern_has_checks_broken_variants_and_experiments(name: str) -> None:
-    pattern = load_pattern(name)
-    assert pattern.checks
-    assert len(pattern.broken) >= 2
-
-    experiments = [tomllib.loads(text_of(path)) for path in EXPERIMENTS if path.startswith(f"{name}/")]
-    correct = [experiment for experiment in experiments if "broken" not in experiment["system"]]
-    assert len(correct) >= 4
-    assert any("faults" not in experiment for experiment in correct)
-
-    tested_variants = {experiment["system"].get("broken") for experiment in experiments}
-    assert set(pattern.broken) <= tested_variants
 
 
 @pytest.mark.thorough

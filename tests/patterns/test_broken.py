@@ -46,6 +46,7 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
 
     assert broken.violates in catalogue().all_checks
     assert broken.violates in (*load_pattern(pattern).checks, "progress")
+    assert (pattern, variant) in EXPECTED_FAILURES, f"write tests/experiments/{pattern}/{variant}.toml"
     assert broken.violates in EXPECTED_FAILURES[pattern, variant].violates
 
 

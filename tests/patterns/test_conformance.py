@@ -1,7 +1,7 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-CI runs a sample in each runtime. There, the golden transcripts, the mutants and tests/search/test_soak.py cover each
-pattern. `make conformance` simulates all, and runs those of `due_on_processes` on processes.
+CI runs a sample in each runtime. There, the golden transcripts, the mutants and tests/search/test_soak.py cover the
+patterns. `make conformance` simulates all, and runs those of `due_on_processes` on processes.
 """
 
 import tomllib

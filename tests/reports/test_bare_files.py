@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.patterns import PATTERNS, load_pattern
+from tests.patterns.expectations import EXPECTATIONS, NodeLoss
 
 CONDITIONS = {
     "none": "",
@@ -21,20 +22,7 @@ CONDITIONS = {
     "long-delay": 'kind = "delay", amount = "300ms", duration = "2s"',
 }
 ABSENCE_S = {"restart": 2, "partition": 2, "crash": 4}
-
-NEEDS_THAT_NODE = ("two-phase-commit", "tcc", "saga", "primary-backup", "single", "txn-store")
-NEEDS_NO_SINGLE_NODE = ("eventual", "quorum-register", "paxos", "orders", "failure-detector")
-
-PRICES = {
-    "two-phase-commit": "rows locked in doubt",
-    "tcc": "money reserved",
-    "saga": "half done, between its steps",
-    "outbox": "half done, until it was relayed",
-    "message-transaction": "half done, until it was delivered",
-    "leader-workers": "tasks-repeated",
-    "eventual": "convergence-time",
-    "failure-detector": "mistake-rate",
-}
+EXIT_CODES = {"pass": 0, "fail": 1, "unknown": 4}
 
 
 def screen(pattern, *faults, system="nodes = 3", exit_code=0):
@@ -61,12 +49,13 @@ def number(text, row):
 def test_census(pattern, condition):
     has_leader = bool(load_pattern(pattern).leader_event)
     faults = [] if condition == "none" else [at_one_second(condition, "leader" if has_leader else "n1")]
-    splits_brain = pattern == "no-partition" and condition in ("partition", "long-delay")
-    text = screen(pattern, *faults, exit_code=1 if splits_brain else 0)
+    expected = EXPECTATIONS[pattern]
+    verdict = expected.verdicts.get(condition, "pass")
+    text = screen(pattern, *faults, exit_code=EXIT_CODES[verdict])
 
-    assert PRICES.get(pattern, "") in text
-    may_lose = splits_brain or (pattern, condition) == ("eventual", "partition")
-    assert bool(re.search(r"acknowledged \w+ lost", text)) == may_lose
+    assert expected.price in text
+    reports_lost_writes = bool(re.search(r"acknowledged \w+ lost", text))
+    assert reports_lost_writes == (condition in expected.loses_writes_under)
     if number(text, "availability") == 0:
         assert "latency" not in text
     if condition == "none":
@@ -74,24 +63,24 @@ def test_census(pattern, condition):
     if condition == "delay" and "latency-p50" in text:
         assert number(text, "latency-p50") >= 2 * 51
     if condition in ABSENCE_S:
-        check_absence(text, pattern, condition, has_leader=has_leader)
+        check_absence(text, expected.node_loss, condition)
 
 
-def check_absence(text, pattern, condition, *, has_leader):
+def check_absence(text, node_loss, condition):
     downtime_s, absence_s = number(text, "downtime"), ABSENCE_S[condition]
-    if pattern in ("single", "txn-store") and condition == "partition":
+    if node_loss is NodeLoss.SERVES_ALONE and condition == "partition":
         assert number(text, "availability") == pytest.approx(100 / 3, abs=2)  # Only the clients of n1 reach it.
-    elif pattern in NEEDS_THAT_NODE:
+    elif node_loss in (NodeLoss.OUTAGE, NodeLoss.SERVES_ALONE):
         assert downtime_s == pytest.approx(absence_s, abs=0.1)
-    elif pattern in NEEDS_NO_SINGLE_NODE:
+    elif node_loss is NodeLoss.NO_OUTAGE:
         assert downtime_s < 0.1
-    elif has_leader:  # The shortest timeout is 80 ms, and the longest a lease of 440 ms.
+    elif node_loss is NodeLoss.TAKEOVER:  # The shortest timeout is 80 ms, and the longest a lease of 440 ms.
         assert 0.05 < number(text, "takeover-time") < 0.6
         assert downtime_s == pytest.approx(number(text, "takeover-time"), abs=0.1)
-    elif pattern == "outbox":
+    elif node_loss is NodeLoss.LATE_DELIVERY:
         assert number(text, "convergence-time") > absence_s - 0.1
         assert number(text, "fractured-reads") > 30
-    else:  # Without its broker, a message transaction serves the audits, and the half of the transfers that is local.
+    elif node_loss is NodeLoss.HALF_SERVED:
         assert 40 < number(text, "availability") < 60
 
 

@@ -16,6 +16,7 @@ from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.workload import Invocation
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.patterns.expectations import REFUSALS_BY_STATE
 
 TROUBLED = """
 name = "troubled"
@@ -30,24 +31,6 @@ faults = [
     { kind = "pause", target = "n5", at = "3.8s", duration = "0.8s" },
 ]
 """
-
-REFUSALS_BY_STATE = {
-    "a newer term has begun",
-    "another one leads by now",
-    "deposed",
-    "deposed before enough copies had it",
-    "no backup, or another view",
-    "no leader is known here",
-    "no leader that a majority answers",
-    "no leader that a majority confirms",
-    "no leader that a majority obeys",
-    "no lease",
-    "nobody leads yet",
-    "somebody takes over",
-    "this node does not lead",
-    "this supervisor does not lead",
-}
-"""The errors that a node gives at once, because of what it knows. Any other error must name a timer."""
 
 SLOW_LEADER = """
 name = "slow-leader"

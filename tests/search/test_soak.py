@@ -14,33 +14,9 @@ from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from chaosctl.support.errors import ExitCode
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third, has_turn
 from tests.mutants.hunt import soak_of
+from tests.patterns.expectations import EXPECTATIONS
 
 SEED_COUNTS = (30, 100) if IS_FULL else (2,)
-
-RARE_EVENTS = {
-    "bully": ("became_leader", "stepped_down"),
-    "eventual": ("stored", "handed_back"),
-    "failure-detector": ("suspected", "trusted"),
-    "leader-workers": ("promoted",),
-    "lease": ("became_leader", "stepped_down"),
-    "message-transaction": ("committed", "aborted", "checked", "message_done"),
-    "multi-paxos": ("became_leader", "stepped_down"),
-    "no-partition": ("went_alone",),
-    "orders": ("asked_again", "found_empty"),
-    "outbox": ("committed", "message_done", "parked", "reconciled"),
-    "paxos": ("refused", "chosen_seen", "learned"),
-    "primary-backup": ("stepped_down",),
-    "quorum-register": ("copies_differ",),
-    "raft": ("became_leader", "stepped_down"),
-    "raft-election": ("became_leader", "stepped_down", "vote_split"),
-    "ring": ("became_leader", "stepped_down"),
-    "saga": ("committed", "empty_rollback"),
-    "single": ("came_back",),
-    "split-brain": ("took_over",),
-    "tcc": ("committed", "aborted", "empty_rollback"),
-    "two-phase-commit": ("asked", "voted_no", "committed", "aborted"),
-    "txn-store": ("came_back", "fetched_twice"),
-}
 
 
 @pytest.mark.ci_rows(2)
@@ -53,7 +29,7 @@ def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
         workers = Pool(run_seed, workers=1)
         state = sweep(experiment, SweepOptions(count=count, swarm=True), workers, tmp_path, lambda _state: None)
         document = as_document(state, {})
-        missing_events = set(RARE_EVENTS[pattern]).intersection(document["never_occurred"]["events"])
+        missing_events = set(EXPECTATIONS[pattern].rare_events).intersection(document["never_occurred"]["events"])
         if state.exit_code is ExitCode.PASSED and document["passed"] >= 0.7 * count and not missing_events:
             break
 

@@ -15,6 +15,7 @@ from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from tests.conftest import quick_first
+from tests.patterns.expectations import CAUSES
 from tests.reports.run_files import BUILT_IN, Files
 from tests.reports.sequence.rows import rows_as_text
 
@@ -299,18 +300,6 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
     assert any(re.match(rf"n. order {order} is (filled|refused)", line) for line in after)
 
 
-NEEDS = {
-    "promise": "prepare",
-    "accepted": "accept|accept_slot",
-    "vote": "request_vote|prepare",
-    "appended": "append|append_entries",
-    "answer": "election",
-    "reserve_ok": "reserve",
-    "append_ok": "append",
-    "leader_seen": "elected|heartbeat|alive|coordinator|append|append_entries",
-}
-"""By the protocols: a row on the left is an effect of one on the right, which its node must have received."""
-
 CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
 
 
@@ -329,8 +318,8 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
         received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
         for step in steps:
             actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            if step.topic in NEEDS and step.rank != Rank.ESSENTIAL:
-                wanted = {(node, topic) for node in actors for topic in NEEDS[step.topic].split("|")}
+            if step.topic in CAUSES and step.rank != Rank.ESSENTIAL:
+                wanted = {(node, topic) for node in actors for topic in CAUSES[step.topic].split("|")}
                 assert wanted & received, (limit, step)
             if isinstance(step, Arrow):
                 received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
