@@ -54,7 +54,7 @@ CLIENT = TRIP
 """From the client to its node and back."""
 FORWARD = TRIP
 """From a follower to the leader and back."""
-TASK = 10
+TASK = 2
 """What a worker needs for one task, by default."""
 
 
