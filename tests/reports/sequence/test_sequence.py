@@ -15,20 +15,9 @@ from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from tests.conftest import quick_first
-from tests.reports.test_facts import BUILT_IN, Files
-
-
-def rows_as_text(run):
-    """Return each row as "n1>n2,n3 words" or "n1 words". A receiver that a message did not reach is "!n2"."""
-    lines = []
-    for step, *_ in diagram_of(run).rows():
-        who = ",".join(sorted(step.lifelines))
-        if isinstance(step, Arrow):
-            receivers = ["!" * (name in step.lost) + name for name in sorted(step.receivers)]
-            who = f"{','.join(sorted(step.senders))}>{','.join(receivers)}"
-        lines.append(f"{who.replace('client ', 'client')} {step.text}".strip())
-    return lines
-
+from tests.patterns.expectations import CAUSES
+from tests.reports.run_files import BUILT_IN, Files
+from tests.reports.sequence.rows import rows_as_text
 
 FIGURES = {
     "two-phase-commit/log-after-send": [
@@ -311,18 +300,6 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
     assert any(re.match(rf"n. order {order} is (filled|refused)", line) for line in after)
 
 
-NEEDS = {
-    "promise": "prepare",
-    "accepted": "accept|accept_slot",
-    "vote": "request_vote|prepare",
-    "appended": "append|append_entries",
-    "answer": "election",
-    "reserve_ok": "reserve",
-    "append_ok": "append",
-    "leader_seen": "elected|heartbeat|alive|coordinator|append|append_entries",
-}
-"""By the protocols: a row on the left is an effect of one on the right, which its node must have received."""
-
 CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
 
 
@@ -341,8 +318,8 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
         received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
         for step in steps:
             actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            if step.topic in NEEDS and step.rank != Rank.ESSENTIAL:
-                wanted = {(node, topic) for node in actors for topic in NEEDS[step.topic].split("|")}
+            if step.topic in CAUSES and step.rank != Rank.ESSENTIAL:
+                wanted = {(node, topic) for node in actors for topic in CAUSES[step.topic].split("|")}
                 assert wanted & received, (limit, step)
             if isinstance(step, Arrow):
                 received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
