@@ -131,12 +131,21 @@ def nearest_name(word: str, names: Iterable[str]) -> str | None:
         return None
 
     candidates = [name for name in originals if _digits(name) == _digits(word)]
-    matches = [name for name in candidates if _is_typo(word, name, typos=1)]
-    if not matches and len(word) >= CHARS_PER_TYPO:
-        matches = [name for name in candidates if _is_typo(word, name, typos=2)]
-    if not matches:
-        matches = [name for name in candidates if name.startswith(word)]
+    matches = _closest_spellings(word, candidates)
     return originals[matches[0]] if len(matches) == 1 else None
+
+
+def _closest_spellings(word: str, names: list[str]) -> list[str]:
+    """Return the names that the likeliest kind of mistake turns into `word`."""
+    max_typos = 2 if len(word) >= CHARS_PER_TYPO else 1
+    for typos in range(1, max_typos + 1):
+        if misspelt := [name for name in names if _is_typo(word, name, typos)]:
+            return misspelt
+    # A wrong plural, such as "retrys", is one mistake although it changes two letters.
+    with_right_plural = word.replace("ys", "ies")
+    if with_right_plural in names:
+        return [with_right_plural]
+    return [name for name in names if name.startswith(word)]
 
 
 def _digits(word: str) -> list[str]:
@@ -173,7 +182,10 @@ def similar_name(word: str, names: Iterable[str]) -> str | None:
 
 def synonym_of(word: str, names: Collection[str]) -> str | None:
     """Return the one of `names` that is our term for `word`, or None."""
-    return next((name for name, words in SYNONYMS.items() if name in names and _normalize(word) in words.split()), None)
+    for name, synonyms in SYNONYMS.items():
+        if name in names and _normalize(word) in synonyms.split():
+            return name
+    return None
 
 
 def find_misspelling(word: str, keys: Iterable[str]) -> str | None:
