@@ -49,11 +49,23 @@ def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) ->
         named.update(resolved[-1])
     resolved.append([node for node in control.nodes if node not in named])
 
-    rest = next((members for members, group in zip(resolved, groups, strict=False) if "rest" in group), resolved[-1])
-    if not rest and not any(named_regions(group, control) for group in groups):
-        rest = max(resolved, key=len)  # The partition only divides the nodes, and is not meant to cut off clients.
-    rest += [region for region in control.client_regions if region not in named]
+    unnamed_regions = [region for region in control.client_regions if region not in named]
+    _side_of_other_clients(groups, resolved, control).extend(unnamed_regions)
     return [group for group in resolved if group]
+
+
+def _side_of_other_clients(
+    groups: Sequence[Sequence[TargetEntry]], resolved: list[list[str]], control: Control
+) -> list[str]:
+    """Return the one of the `resolved` groups that gets the client regions which no group names."""
+    rest = resolved[-1]
+    for group, members in zip(groups, resolved, strict=False):
+        if "rest" in group:
+            rest = members
+            break
+    if rest or any(named_regions(group, control) for group in groups):
+        return rest
+    return max(resolved, key=len)  # The partition only divides the nodes, and is not meant to cut off clients.
 
 
 def resolve_ends(target: Target, control: Control, taken: Collection[str] = ()) -> frozenset[str]:
@@ -100,8 +112,9 @@ def is_among(name: str, ends: frozenset[str], control: Control) -> bool:
     if not is_client(name):
         return False
     home = control.home(name) if control.regions else None
-    homes = (each for region, nodes in control.regions.items() if region in ends for each in (region, *nodes))
-    return "clients" in ends or any(each == home for each in homes)
+    if "clients" in ends:
+        return True
+    return any(home in (region, *nodes) for region, nodes in control.regions.items() if region in ends)
 
 
 def asks_for_leader(target: Target | None, control: Control) -> bool:
