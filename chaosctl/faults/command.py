@@ -54,7 +54,7 @@ class Command(Fault):
         """Return no kinds of target if the command chooses its own."""
         return () if self.target is None else ("node",)
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         if self.target is None:
             return None
         if is_leader_missing(self.target, control):

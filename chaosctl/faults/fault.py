@@ -24,11 +24,11 @@ BESIDE_TAKEOVER = 'does not go with until = "takeover". Remove this key.'
 class Fault(FaultTable):
     """A `[[faults]]` table together with its behaviour. Each kind is a subclass whose fields are the table's keys.
 
-    A fault may happen several times in a run, and each time is an `Occurrence`. For each one, the schedule calls `aim`,
-    logs the chosen target, calls `apply`, and later calls `undo`.
+    A fault may happen several times in a run, and each time is an `Occurrence`. For each one, the schedule calls
+    `choose_target`, logs the chosen target, calls `apply`, and later calls `undo`.
 
-    A fault of messages needs only `aim`. There it sets `occurrence.effect`, which says what happens to which messages.
-    The schedule adds that effect to the network, and removes it at the end.
+    A fault of messages needs only `choose_target`. There it sets `occurrence.effect`, which says what happens to
+    which messages. The schedule adds that effect to the network, and removes it at the end.
     """
 
     at_point: ClassVar[PointAction] = "report"
@@ -44,7 +44,7 @@ class Fault(FaultTable):
     silences_node: ClassVar[bool] = False
     """Whether it can keep a node from reaching the others, so that they would replace a leader."""
     may_meet_no_traffic: ClassVar[bool] = False
-    """Whether default plans aim it at links before they know which ones are used. If a link is not, the report lists
+    """Whether default plans put it on links before they know which ones are used. If a link is not, the report lists
     the fault as not tried. Any other fault without an effect makes the verdict `unknown`."""
 
     noun: ClassVar[str] = ""
@@ -64,7 +64,7 @@ class Fault(FaultTable):
         """Return the types of the messages that start or end the fault."""
         return {when.message for when in (self.when, self.ends_at()) if when and when.message is not None}
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         """Resolve the target and store it in `occurrence`, without changing the system.
 
         Returns None on success. Otherwise it returns why there is no target, such as "no node was leader". The schedule

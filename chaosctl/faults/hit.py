@@ -9,7 +9,7 @@ import msgspec
 
 
 class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """What `Fault.aim` has resolved."""
+    """What `Fault.choose_target` has resolved."""
 
     targets: list[str] = []
     """The nodes, servers or Maelstrom services that the fault's target stands for this time."""

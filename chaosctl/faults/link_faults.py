@@ -149,20 +149,20 @@ class LinkFault(Fault):
         timing = (self.duration, self.ends_at(), self.every)
         return all(value is None for value in (*selectors, *timing))
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         if occurrence.message is not None and self.selects_only_its_trigger():
-            self._aim_at_message(occurrence.message, occurrence, control)
+            self._select_message(occurrence.message, occurrence, control)
             return None
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
 
         is_on_link: _LinkFilter | None
         if self.match is not None:
-            is_on_link = self._aim_by_match(self.match, occurrence, control)
+            is_on_link = self._select_by_match(self.match, occurrence, control)
         elif self.target is not None:
-            is_on_link = self._aim_by_target(self.target, occurrence, control)
+            is_on_link = self._select_by_target(self.target, occurrence, control)
         else:
-            is_on_link = self._aim_by_from_and_to(occurrence, control)
+            is_on_link = self._select_by_from_and_to(occurrence, control)
         if is_on_link is None:
             return "its target was empty"
         wanted_type = self.message_type
@@ -200,7 +200,9 @@ class LinkFault(Fault):
         """
         effect = self.effect_phrase()
         are = "is" if self.message_limit() == 1 else "are"
-        return effect and f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {effect}"
+        if not effect:
+            return ""
+        return f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {effect}"
 
     def effect_phrase(self) -> str:
         """Return what becomes of a message, such as "lost". A kind that returns "" is described by its name."""
@@ -218,7 +220,9 @@ class LinkFault(Fault):
         source = name_nodes(hit.sources) or _name_in_match(match.source, names)
         dest = name_nodes(hit.dests) or _name_in_match(match.dest, names)
         if source or dest:
-            return (source and f" from {source}") + (dest and f" to {dest}")
+            from_source = f" from {source}" if source else ""
+            to_dest = f" to {dest}" if dest else ""
+            return from_source + to_dest
         ends = [*hit.regions, *hit.targets]
         return f" from and to {names.of(ends)}" if ends else ""
 
@@ -241,8 +245,8 @@ class LinkFault(Fault):
         messages = f"one {noun}" if count == 1 else f"{count or ''} {noun}s".lstrip()
         return f"{self.share() * 100:g} % of the {messages}" if self.share() < 1 else messages
 
-    def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
-        """Aim the fault at a single message. The occurrence ends at once, or for a delay when that is over."""
+    def _select_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
+        """Apply the fault to a single message. The occurrence ends at once, or for a delay when that is over."""
         occurrence.targets = sort_nodes((message.source, message.dest), control)
         occurrence.sources, occurrence.dests, occurrence.label = [message.source], [message.dest], message.label
 
@@ -257,14 +261,14 @@ class LinkFault(Fault):
 
     # Each of these stores the targets in `occurrence`, and returns a filter for their links, or None without any.
 
-    def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
+    def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         occurrence.targets = resolve_target(target, control)
         regions = named_regions(target, control)
         occurrence.regions = regions
         ends = frozenset(occurrence.targets + regions)
         return (lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)) if ends else None
 
-    def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
+    def _select_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
         sources: frozenset[str] | None = None
         dests: frozenset[str] | None = None
@@ -287,7 +291,7 @@ class LinkFault(Fault):
         matches_nobody = sources == frozenset() or dests == frozenset()
         return None if matches_nobody else is_on_link
 
-    def _aim_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> _LinkFilter:
+    def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> _LinkFilter:
         is_source = name_matcher(match.source, control)
         is_dest = name_matcher(match.dest, control)
         occurrence.targets = sort_nodes(target_names(match.source) + target_names(match.dest), control)
@@ -471,8 +475,8 @@ class Reset(LinkFault):
     def extra_requests(self) -> int:
         return self.burst or 0
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
-        why_no_target = super().aim(occurrence, control)
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
+        why_no_target = super().choose_target(occurrence, control)
         if self.burst is not None:
             occurrence.length_ns = MAX_BURST_NS
         return why_no_target

@@ -1,6 +1,6 @@
 """Faults of nodes and backends: crash, pause, stall, clock, disk, disconnect and operator.
 
-A target may be a node or a backend, such as `n2-db`. `Fault` explains `aim`, `apply` and `undo`.
+A target may be a node or a backend, such as `n2-db`. `Fault` explains `choose_target`, `apply` and `undo`.
 
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
@@ -50,7 +50,7 @@ class NodeFault(Fault):
             problem = f"cannot have `probability`: a node starts a {self.kind} at a point by itself."
             yield Contradiction("when", problem)
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         if self.target is None and occurrence.fired_by not in control.nodes:
             return "its trigger did not come from a node"
         if is_leader_missing(self.target, control):
@@ -132,7 +132,8 @@ class Crash(NodeFault):
         return self.until == TAKEOVER
 
     def keys_of_steps(self) -> list[str]:
-        return super().keys_of_steps() + ["sole_copy"] * self.sole_copy
+        keys = super().keys_of_steps()
+        return [*keys, "sole_copy"] if self.sole_copy else keys
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -178,13 +179,13 @@ class Crash(NodeFault):
     def ends_after(self) -> Range | None:
         return self.restart_after
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         """Choose the targets, and drop the message that fired the trigger if its sender or receiver gets killed.
 
         That message has not been delivered yet. Dropping it makes sure that the crash comes first, however long the
         kill takes.
         """
-        why_no_target = super().aim(occurrence, control)
+        why_no_target = super().choose_target(occurrence, control)
         kills_sender_or_receiver = any(node in control.live() for node in _targets_involved_in_trigger(occurrence))
         if occurrence.message and self.signal == "KILL" and kills_sender_or_receiver:
             occurrence.effect = Effect.on_message(occurrence.message, reset=1.0)
@@ -258,14 +259,14 @@ class Pause(NodeFault):
     def target_kinds(self) -> tuple[str, ...]:
         return ("node", "server")
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         def is_cut(source: str, dest: str, _message_type: str) -> bool:
             is_between_nodes = source in control.nodes and dest in control.nodes
             return is_between_nodes and (source in occurrence.targets) != (dest in occurrence.targets)
 
         if self.head_start:
             occurrence.effect = Effect(is_cut, cut=True)
-        return super().aim(occurrence, control)
+        return super().choose_target(occurrence, control)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -515,8 +516,8 @@ class Operator(NodeFault):
         if not scope.diagnostics.has_error_at(*path, "command"):
             scope.check_command(self.command, self.arguments, self.target, path)
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
-        why_no_target = super().aim(occurrence, control)
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
+        why_no_target = super().choose_target(occurrence, control)
         if administrator := control.administrator:
             occurrence.is_upgrade = any(administrator.is_upgrade(self.command, node) for node in occurrence.targets)
         return why_no_target

@@ -25,7 +25,7 @@ class Occurrence(Hit, kw_only=True, eq=False):
     number: int = UNNUMBERED
     """Identifies it in faults.jsonl. The schedule numbers occurrences from 0, when it first logs them."""
 
-    # Set by `Fault.aim`.
+    # Set by `Fault.choose_target`.
 
     wanted_label: str | None = None
     """The label of the messages that it selects between a user's services, such as "COMMIT (INSERT orders)"."""

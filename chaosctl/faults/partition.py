@@ -1,7 +1,8 @@
 """The `partition` fault, and the functions that compute the blocked links of each shape.
 
-Every shape comes down to a list of *cuts*, the directed links on which all messages are lost. `Partition.aim` computes
-the cuts, and turns them into an `Effect`, the filter that the network applies to each message.
+Every shape comes down to a list of *cuts*, the directed links on which all messages are lost.
+`Partition.choose_target` computes the cuts, and turns them into an `Effect`, the filter that the network applies to
+each message.
 
 Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` and `majorities-ring`. `star` and
 `chain` are partial partitions. They show the difference between pre-vote and check-quorum, two extensions of Raft.
@@ -107,7 +108,8 @@ class Partition(Fault):
     Both need `stepwise`, and wait at most for `recovery_timeout`."""
 
     def keys_of_steps(self) -> list[str]:
-        return super().keys_of_steps() + ["follower"] * bool(self.follower)
+        keys = super().keys_of_steps()
+        return [*keys, "follower"] if self.follower else keys
 
     def is_failover(self) -> bool:
         return self.until == TAKEOVER
@@ -151,7 +153,7 @@ class Partition(Fault):
     def target_kinds(self) -> tuple[str, ...]:
         return ("node", "service")
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+    def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         group_members = [name for group in self.groups or [] for name in group]
         if any(is_leader_missing(target, control) for target in (group_members, self.target, self.source, self.dest)):
             return "no node was leader"

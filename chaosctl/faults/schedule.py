@@ -272,7 +272,7 @@ class Schedule:
         fault, nodes = occurrence.planned.fault, self._control.nodes
         if fault.target == EACH:
             fault = fault.model_copy(update={"target": nodes[occurrence.window.turn % len(nodes)]})
-        why_no_target = fault.aim(occurrence, self._control)
+        why_no_target = fault.choose_target(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.why_not_started = why_no_target
             occurrence.due_ns = None
@@ -434,8 +434,8 @@ class Schedule:
     def _adopt_occurrence(self, occurrence: ScheduledOccurrence, node: str) -> None:
         """Log a crash or stall that a node has started by itself, and schedule its end."""
         occurrence.open_window(self._control.now_ns())
-        # `aim` may draw random numbers, which later faults depend on. But the target can only be this node.
-        occurrence.planned.fault.aim(occurrence, self._control)
+        # `choose_target` may draw random numbers, which later faults depend on. But the target can only be this node.
+        occurrence.planned.fault.choose_target(occurrence, self._control)
         occurrence.targets = [node]
         self._apply(occurrence)
 

@@ -59,7 +59,7 @@ def catalogue() -> "Catalogue":
 
 def load_fault(name: str) -> "type[FaultTable]":
     if is_user_file(name):
-        return cast("type[FaultTable]", load_user_class(name, method="aim"))
+        return cast("type[FaultTable]", load_user_class(name, method="choose_target"))
     return cast("type[FaultTable]", load(FAULTS[name]))
 
 
