@@ -11,7 +11,6 @@ A trial is an ordinary step of a file (`deployment/point_step.py`). This module 
 """
 
 import os
-import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -128,19 +127,19 @@ class Point(NamedTuple):
         return self.side == "post" and self.step.call in ("truncate", "rename", "unlink")
 
 
-class Aim(NamedTuple):
-    """A point, and how to crash there."""
+class CrashCase(NamedTuple):
+    """A test case: a point, and how to crash there. It may get several trials."""
 
     point: Point
     is_power_cut: bool = False
     sole_copy: bool = False
 
 
-class _Sighting(NamedTuple):
-    """A step of a node, with the trial that leads to it."""
+class _Observation(NamedTuple):
+    """A step that a node took in its files, with the action and the crashes that came before it."""
 
     event: FileStepSeen
-    way: Trial
+    lead_up: Trial
 
 
 @dataclass
@@ -153,10 +152,10 @@ class PointSearch:
     """Whether it goes on after the first trials, for as long as it is asked."""
     max_trials: int | None = None
     trial_count: int = 0
-    _sightings: list[_Sighting] = field(default_factory=list)
+    _observations: list[_Observation] = field(default_factory=list)
     _unseen_writes: set[tuple[str, str]] = field(default_factory=set)
-    _hits: Counter[Aim] = field(default_factory=Counter)
-    _misses: Counter[Aim] = field(default_factory=Counter)
+    _hits: Counter[CrashCase] = field(default_factory=Counter)
+    _misses: Counter[CrashCase] = field(default_factory=Counter)
     _can_cut_power: bool = True
 
     def survey(self) -> list[Trial]:
@@ -166,173 +165,228 @@ class PointSearch:
             ends = system.replicas()[name][0], system.replicas()[name][-1]
             actions = {key: each for key, each in system.services[name].actions.items() if not each.leave_out}
             for (action, table), node in product(actions.items(), ends):
-                trials += [] if table.start else [Trial("leader" if table.leader_only else node, action)]
+                if not table.start:  # That would be an upgrade, after which another program runs.
+                    trials.append(Trial("leader" if table.leader_only else node, action))
             trials += [Trial(node, points=(ANY_MOMENT,)) for node in ends]
             trials += [Trial(ends[0], points=(CLEAN_STOP,)), Trial(ends[1], points=(ANY_MOMENT, CLEAN_STOP))]
-        return [Trial(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth), *trials]
+        # A trial whose point never comes watches the nodes under the load alone.
+        under_load = Trial(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth)
+        return [under_load, *trials]
 
-    def next_run(self) -> dict[Aim, Trial]:
+    def next_run(self) -> dict[CrashCase, Trial]:
         """Return the trials of the next run, in their order. It is empty if the search is over."""
-        ways = self._ways()
-        open_aims = [aim for aim in self._aims(ways) if self._hits[aim] or self._misses[aim] < MAX_MISSES]
-        aims = [aim for aim in open_aims if self._attempts(aim) < self._first_visits(aim)]
-        if self.is_thorough and not aims:
-            aims = open_aims
-        aims.sort(key=lambda aim: (self._attempts(aim), self._rank(aim), aim.point.step.is_recovery))
-        limit = self.max_trials or (sys.maxsize if self.is_thorough else MAX_FIRST_TRIALS)
-        aims = aims[: min(TRIALS_PER_RUN, max(0, limit - self.trial_count))]
+        observations = self._observations_by_point()
+        cases = self._due_cases(observations)[: self._max_trials_in_next_run()]
 
         # A step may come only once in the life of a cluster, such as the creation of its first snapshot.
-        needs_fresh = [aim for aim in aims if self._needs_fresh_cluster(aim, ways[aim.point])]
-        chosen = [*needs_fresh[:1], *(aim for aim in aims if aim not in needs_fresh)]
-        return {aim: self._trial(aim, ways[aim.point]) for aim in chosen}
+        # So a run has at most one such case, and begins with it.
+        needs_fresh = [case for case in cases if self._needs_fresh_cluster(case, observations[case.point])]
+        others = [case for case in cases if case not in needs_fresh]
+        return {case: self._trial(case, observations[case.point]) for case in needs_fresh[:1] + others}
 
-    def learn(self, recording: Recording, aims: Sequence[Aim] = ()) -> list[int]:
-        """Note what a run has seen, and which of its aims it has hit. Return their numbers, from 1."""
-        self._sightings += _sightings_of(recording)
+    def learn(self, recording: Recording, cases: Sequence[CrashCase] = ()) -> list[int]:
+        """Note what a run has seen, and which of its cases it has hit. Return their numbers, from 1."""
+        self._observations += _observations_of(recording)
         self._unseen_writes |= {(each.mechanism, each.path) for each in events_of(recording, WritesUnseen)}
         applied = {row.name: row.fault for row in recording.faults if row.phase == "applied"}
         hit_numbers = []
-        for aim, end in zip(aims, events_of(recording, StepEnded), strict=False):
+        for case, end in zip(cases, events_of(recording, StepEnded), strict=False):
             crash = applied.get(end.fault)
             self.trial_count += 1
             if not isinstance(crash, Crash):
-                self._misses[aim] += 1
+                self._misses[case] += 1
                 continue
             hit_numbers.append(end.number)
-            if aim.is_power_cut and crash.disk != POWER_CUT:  # The run has put a kill in its place.
+            if case.is_power_cut and crash.disk != POWER_CUT:  # The run has put a kill in its place.
                 self._can_cut_power = False
-            self._hits[aim._replace(is_power_cut=aim.is_power_cut and self._can_cut_power)] += 1
+            self._hits[case._replace(is_power_cut=case.is_power_cut and self._can_cut_power)] += 1
         return hit_numbers
 
     def progress(self) -> str:
         """Return a phrase such as "10 of 24 tried so far"."""
-        points = [point for point in self._ways() if self.is_thorough or not point.needs_more_time]
+        points = [point for point in self._observations_by_point() if self.is_thorough or not point.needs_more_time]
         return f"{len(self._tried_points().intersection(points))} of {len(points)} tried so far"
 
     # Choosing trials.
 
-    def _ways(self) -> dict[Point, list[_Sighting]]:
-        """Return each point with the ways that have led to it, the shortest first."""
+    def _due_cases(self, points: Iterable[Point]) -> list[CrashCase]:
+        """Return the cases that need another trial, the most urgent first."""
+        reachable = [case for case in self._cases_at(points) if self._hits[case] or self._misses[case] < MAX_MISSES]
+        due = [case for case in reachable if self._attempts(case) < self._first_visits(case)]
+        if self.is_thorough and not due:
+            due = reachable
+        return sorted(due, key=lambda case: (self._attempts(case), self._rank(case), case.point.step.is_recovery))
+
+    def _max_trials_in_next_run(self) -> int:
+        if self.is_thorough and not self.max_trials:
+            return TRIALS_PER_RUN
+        limit = self.max_trials or MAX_FIRST_TRIALS
+        return min(TRIALS_PER_RUN, max(0, limit - self.trial_count))
+
+    def _observations_by_point(self) -> dict[Point, list[_Observation]]:
+        """Return each point with its observations. The one that took the fewest faults to bring about is first."""
         system = self.experiment.system
-        services = {node: name for name in watched_services(system) for node in system.replicas()[name]}
-        names = FileNames(each.event for each in self._sightings)
-        ways: dict[Point, list[_Sighting]] = defaultdict(list)
-        for sighting in sorted(self._sightings, key=lambda each: (len(each.way.points), bool(each.way.action))):
-            event, way = sighting
-            if event.node in services and len(way.points) < MAX_CRASHES_IN_CHAIN:
-                for side in self._sides_of(event.step):
-                    action = "" if way.points else way.action
-                    ways[Point(services[event.node], names.general(event.step), side, action)].append(sighting)
+        service_by_node: dict[str, str] = {}
+        for service in watched_services(system):
+            service_by_node |= dict.fromkeys(system.replicas()[service], service)
+        names = FileNames(each.event for each in self._observations)
+        simplest_first = sorted(
+            self._observations, key=lambda each: (len(each.lead_up.points), bool(each.lead_up.action))
+        )
+
+        by_point: dict[Point, list[_Observation]] = defaultdict(list)
+        for observation in simplest_first:
+            event, lead_up = observation
+            if event.node not in service_by_node or len(lead_up.points) >= MAX_CRASHES_IN_CHAIN:
+                continue
+            action = "" if lead_up.points else lead_up.action
+            for side in self._sides_of(event.step):
+                point = Point(service_by_node[event.node], names.general(event.step), side, action)
+                by_point[point].append(observation)
+
         # After a crash, a node takes the steps of the load and of an action again. That makes no new points.
-        direct = {point.step for point, each in ways.items() if not each[0].way.points}
-        return {point: each for point, each in ways.items() if not (each[0].way.points and point.step in direct)}
+        only_after_crash = {point for point, seen in by_point.items() if seen[0].lead_up.points}
+        steps_without_crash = {point.step for point in by_point.keys() - only_after_crash}
+        for point in only_after_crash:
+            if point.step in steps_without_crash:
+                del by_point[point]
+        return dict(by_point)
 
     def _sides_of(self, step: FileStep) -> tuple[str, ...]:
         if step.call != "tear":
             return "pre", "post"
         return () if self._why_no_power_cuts() else ("pre",)
 
-    def _aims(self, points: Iterable[Point]) -> Iterator[Aim]:
-        may_cut_power = not self._why_no_power_cuts()
+    def _cases_at(self, points: Iterable[Point]) -> Iterator[CrashCase]:
+        power_cut_choices = [False] if self._why_no_power_cuts() else [False, True]
         for point in points:
-            is_peer = point.service == self._replicated_service
-            for is_power_cut, sole_copy in product((False, True)[: 1 + may_cut_power], (False, True)[: 1 + is_peer]):
+            sole_copy_choices = [False, True] if point.service == self._replicated_service else [False]
+            for is_power_cut, sole_copy in product(power_cut_choices, sole_copy_choices):
                 if is_power_cut or point.step.call not in ("sync", "tear"):  # To a kill, a sync makes no difference.
-                    yield Aim(point, is_power_cut, sole_copy)
+                    yield CrashCase(point, is_power_cut, sole_copy)
 
     @cached_property
     def _replicated_service(self) -> str:
         """The service whose nodes can get the sole copy, or "". With an even number, two majorities share two nodes."""
-        peers, replicas = failover_peers(self.experiment), self.experiment.system.replicas()
-        return next((name for name, nodes in replicas.items() if tuple(nodes) == peers and len(peers) % 2), "")
+        peers = failover_peers(self.experiment)
+        for name, nodes in self.experiment.system.replicas().items():
+            if tuple(nodes) == peers and len(peers) % 2 == 1:
+                return name
+        return ""
 
     def _why_no_power_cuts(self) -> str:
         if "no-fsync" in self.experiment.expect.promises:
             return 'the file says promise = "no-fsync"'
         return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
 
-    def _rank(self, aim: Aim) -> Rank:
+    def _rank(self, case: CrashCase) -> Rank:
         """A trial with the sole copy takes several times as long, so at first only few points get one."""
-        step = aim.point.step
-        if aim.point.needs_more_time:
+        step = case.point.step
+        if case.point.needs_more_time:
             return Rank.CONTENT
-        if aim.is_power_cut and step.call != "tear":
+        if case.is_power_cut and step.call != "tear":
             return Rank.POWER_CUT
-        is_first = not aim.sole_copy or (aim.point.follows_removal and not step.is_recovery)
+        is_first = not case.sole_copy or (case.point.follows_removal and not step.is_recovery)
         return Rank.FIRST if is_first else Rank.SOLE_COPY
 
-    def _first_visits(self, aim: Aim) -> int:
+    def _first_visits(self, case: CrashCase) -> int:
         """One crash may come just when there is nothing to lose. A replica has the sole copy for its second one."""
-        if self._rank(aim) is not Rank.FIRST:
+        if self._rank(case) is not Rank.FIRST:
             return 0
-        return 2 if aim.point.follows_removal and aim.point.service != self._replicated_service else 1
+        return 2 if case.point.follows_removal and case.point.service != self._replicated_service else 1
 
-    def _attempts(self, aim: Aim) -> int:
-        """A miss counts only after a hit. Before that, the aim keeps its turn until it is given up."""
-        return self._hits[aim] and self._hits[aim] + self._misses[aim]
+    def _attempts(self, case: CrashCase) -> int:
+        """A miss counts only after a hit. Before that, the case keeps its turn until it is given up."""
+        if not self._hits[case]:
+            return 0
+        return self._hits[case] + self._misses[case]
 
-    def _needs_fresh_cluster(self, aim: Aim, ways: list[_Sighting]) -> bool:
-        is_of_load = not (ways[0].way.points or ways[0].way.action)
-        return is_of_load and (self._misses[aim] > 0 or all(each.event.count == 1 for each in ways))
+    def _needs_fresh_cluster(self, case: CrashCase, observations: list[_Observation]) -> bool:
+        simplest = observations[0].lead_up
+        if simplest.points or simplest.action:  # The trial itself brings the step about.
+            return False
+        return self._misses[case] > 0 or all(each.event.count == 1 for each in observations)
 
-    def _trial(self, aim: Aim, ways: list[_Sighting]) -> Trial:
-        """Return a trial for an aim. Each further attempt takes another way, node or pass of the point, if it can."""
-        options = list(dict.fromkeys(each.way for each in ways))
-        if not self._misses[aim]:
-            options = [each for each in options if len(each.points) == len(options[0].points)]
-        way = options[(self._hits[aim] + self._misses[aim]) % len(options)]
-        if all(each.event.is_leader for each in ways) and not way.points:
-            way = way._replace(target="leader")
-        passes = max(each.event.count for each in ways) if self.is_thorough and self._hits[aim] else 1
-        return way._replace(
-            points=(*way.points, aim.point.name),
-            is_power_cut=aim.is_power_cut or way.is_power_cut,
-            sole_copy=aim.sole_copy,
+    def _trial(self, case: CrashCase, observations: list[_Observation]) -> Trial:
+        """Return a trial for a case. Further attempts vary the earlier faults, the node, or the pass of the point."""
+        hits, misses = self._hits[case], self._misses[case]
+        lead_ups = list(dict.fromkeys(each.lead_up for each in observations))
+        if not misses:
+            fewest_crashes = len(lead_ups[0].points)
+            lead_ups = [each for each in lead_ups if len(each.points) == fewest_crashes]
+        lead_up = lead_ups[(hits + misses) % len(lead_ups)]
+        if all(each.event.is_leader for each in observations) and not lead_up.points:
+            lead_up = lead_up._replace(target="leader")
+        passes = 1
+        if self.is_thorough and hits:
+            passes = max(each.event.count for each in observations)
+        return lead_up._replace(
+            points=(*lead_up.points, case.point.name),
+            is_power_cut=case.is_power_cut or lead_up.is_power_cut,
+            sole_copy=case.sole_copy,
             nth=self.random.randint(1, min(passes, MAX_NTH)),
         )
 
     # What was covered.
 
     def _tried_points(self) -> set[Point]:
-        return {aim.point for aim, count in self._hits.items() if count}
+        return {case.point for case, count in self._hits.items() if count}
 
     def notes(self) -> Iterator[str]:
         """Yield which points were tried, which were not and why, and what may have had no points at all."""
-        points, tried = list(self._ways()), self._tried_points()
-        if hit := [point for point in points if point in tried]:
-            crashes = self._hits.total()
-            kinds = {
-                "with a power cut": sum(count for aim, count in self._hits.items() if aim.is_power_cut),
-                "with the sole copy": sum(count for aim, count in self._hits.items() if aim.sole_copy),
-            }
-            of_which = ", ".join(f"{count} {kind}" for kind, count in kinds.items() if count)
-            yield (
-                f"Crashed at {len(hit)} {plural(len(hit), 'point')}, {crashes} {plural(crashes, 'time')}"
-                f"{of_which and f' ({of_which})'}, just before and just after these calls:"
-            )
-            yield from (f"- {line}" for line in self._by_file(hit))
+        points = list(self._observations_by_point())
+        tried = self._tried_points()
+        yield from self._tried_notes([point for point in points if point in tried])
+        yield from self._untried_notes([point for point in points if point not in tried])
 
-        untried = [point for point in points if point not in tried]
-        missed = [point for point in untried if any(aim.point == point for aim in +self._misses)]
-        of_content = [point for point in untried if point not in missed and point.needs_more_time]
-        reasons = {
-            "because they did not come again": missed,
-            "for lack of time": [point for point in untried if point not in (*missed, *of_content)],
-        }
-        for reason, each in reasons.items():
-            if each:
-                yield f"Seen but not tried, {reason}:"
-                yield from (f"- {line}" for line in self._by_file(each))
-        if of_content:
-            files = abbreviate(sorted({point.step.path for point in of_content}))
-            yield f"Seen but not tried: {len(of_content)} points at writes and syncs of {files}. They need more --time."
-        if points and not any(aim.is_power_cut and aim.point.step.call != "tear" for aim in +self._hits):
-            yield f"Not tried: power cuts at these points ({self._why_no_power_cuts() or 'they need more --time'})."
+        # A torn write always comes with a power cut, which says nothing about the other points.
+        has_cut_power = any(case.is_power_cut and case.point.step.call != "tear" for case in self._hits)
+        if points and not has_cut_power:
+            why = self._why_no_power_cuts() or "they need more --time"
+            yield f"Not tried: power cuts at these points ({why})."
         yield from self._blind_spots(points)
 
+    def _tried_notes(self, points: Sequence[Point]) -> Iterator[str]:
+        if not points:
+            return
+        crashes = list(self._hits.elements())
+        kinds = []
+        if power_cuts := sum(case.is_power_cut for case in crashes):
+            kinds.append(f"{power_cuts} with a power cut")
+        if sole_copies := sum(case.sole_copy for case in crashes):
+            kinds.append(f"{sole_copies} with the sole copy")
+
+        where = f"{len(points)} {plural(len(points), 'point')}"
+        how_often = f"{len(crashes)} {plural(len(crashes), 'time')}"
+        if kinds:
+            how_often += f" ({', '.join(kinds)})"
+        yield f"Crashed at {where}, {how_often}, just before and just after these calls:"
+        yield from self._by_file(points)
+
+    def _untried_notes(self, points: Sequence[Point]) -> Iterator[str]:
+        ever_missed = {case.point for case in self._misses}
+        missed, writes_and_syncs, still_due = [], [], []
+        for point in points:
+            if point in ever_missed:
+                missed.append(point)
+            elif point.needs_more_time:
+                writes_and_syncs.append(point)
+            else:
+                still_due.append(point)
+
+        if missed:
+            yield "Seen but not tried, because they did not come again:"
+            yield from self._by_file(missed)
+        if still_due:
+            yield "Seen but not tried, for lack of time:"
+            yield from self._by_file(still_due)
+        if writes_and_syncs:
+            count = len(writes_and_syncs)
+            files = abbreviate(sorted({point.step.path for point in writes_and_syncs}))
+            yield f"Seen but not tried: {count} points at writes and syncs of {files}. They need more --time."
+
     def _by_file(self, points: Sequence[Point]) -> Iterator[str]:
-        """Yield a line for each file, such as "log: truncate; in the recovery: create:post, rename to log.old"."""
+        """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""
         files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         has_services = len(self.experiment.system.services) > 1
         for point in sorted(points, key=lambda each: (each.step.phase, each.action)):
@@ -343,15 +397,18 @@ class PointSearch:
             occasion = {RECOVERY: "in the recovery: ", STOP: "in a clean stop: "}.get(step.phase, "")
             if point.action and not occasion:
                 occasion = f'in "{point.action}": '
-            files[f"{step.path} of {point.service}" if has_services else step.path][occasion].append(call)
+            file = f"{step.path} of {point.service}" if has_services else step.path
+            files[file][occasion].append(call)
         for file, occasions in sorted(files.items()):
             texts = (occasion + ", ".join(dict.fromkeys(calls)) for occasion, calls in occasions.items())
-            yield f"{file}: {'; '.join(texts)}"
+            yield f"- {file}: {'; '.join(texts)}"
 
     def _blind_spots(self, points: Sequence[Point]) -> Iterator[str]:
-        paths: dict[str, list[str]] = defaultdict(list)
+        paths: dict[str, list[str]] = {}
         for mechanism, path in sorted(self._unseen_writes):
-            paths[mechanism] += [path] * bool(path)
+            paths.setdefault(mechanism, [])
+            if path:
+                paths[mechanism].append(path)
         for mechanism, files in paths.items():
             what = f"writes to {abbreviate(files)}" if files else "what the service may do to its files"
             yield f"Not seen: {what} through {mechanism}, because that takes no call at which chaosctl could crash it."
@@ -364,7 +421,7 @@ class PointSearch:
             )
 
 
-def _sightings_of(recording: Recording) -> Iterator[_Sighting]:
+def _observations_of(recording: Recording) -> Iterator[_Observation]:
     """Yield each step that a node took after the setup, with the faults at that node which came before it."""
     steps = recorded_steps(recording)
     for event in events_of(recording, FileStepSeen):
@@ -372,12 +429,13 @@ def _sightings_of(recording: Recording) -> Iterator[_Sighting]:
             continue
         begun = [step for step in steps if step.faults[0].start_ns <= event.time]
         trial = Trial(event.node)
-        for period in begun[-1].faults if begun else ():
+        latest_faults = begun[-1].faults if begun else ()
+        for period in latest_faults:
             if period.start_ns <= event.time and event.node in period.row.targets:
                 trial = _extended(trial, period.row.fault)
         if event.step.is_recovery and not trial.points:
             trial = trial._replace(points=(ANY_MOMENT,))
-        yield _Sighting(event, trial)
+        yield _Observation(event, trial)
 
 
 def _extended(trial: Trial, fault: Fault) -> Trial:

@@ -22,7 +22,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.load import DRAWN_FAULTS
 from chaosctl.experiment.model import GENERATED, Threshold
 from chaosctl.experiment.toml.dump import as_written, dump
@@ -80,8 +80,9 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
     state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
     points = PointSearch(experiment, random_stream(plan.seed, "points"), bool(options.seconds), options.limit)
     series = _Series(plan, state, display, points, options.seconds or math.inf)
+    default_drawn_count = math.inf if options.seconds else 0
     with state.until_interrupted():
-        series.run(options.seeds or (math.inf if options.seconds else 0))
+        series.run(options.seeds or default_drawn_count)
     state.notes += series.notes()
     return state
 
@@ -95,8 +96,9 @@ class _Series:
     display: Display
     points: PointSearch
     time_s: float
-    _why_no_points: str = "the time was used"
-    """Empty once the survey has run."""
+    _why_no_points: str = ""
+    """Why this service or this machine allows no crash points, if so."""
+    _has_surveyed: bool = False
     _left_out: set[str] = field(default_factory=set)
     """The names and kinds of fault that a drawn run has left out."""
     _tried: set[str] = field(default_factory=set)
@@ -113,29 +115,38 @@ class _Series:
         self._save_reproduction(first)
         self.state.notes += [note for note in untested_notes(first.recording) if CRASH_POINTS not in note]
 
-        why_no_points = why_no_crash_points(self.points.experiment) or ("" if can_filter() else NEEDS_SECCOMP)
-        self._why_no_points = why_no_points or self._why_no_points
+        self._why_no_points = why_no_crash_points(self.points.experiment)
+        if not self._why_no_points and not can_filter():
+            self._why_no_points = NEEDS_SECCOMP
+
+        # Crash points come first, because their search has an end. Each kind of run gets half of the time.
         share_s = (self.time_s - self.state.wall_s) / 2
         number = 1
         while not self.state.has_failed:
             left_s = self.time_s - self.state.wall_s - self._overhead_s
-            has_points = not why_no_points and bool(self._why_no_points or self.points.next_run())
+            left_for_points_s = share_s - self._spent_s[CRASHES_AT_POINTS]
+            has_points = self._has_points_to_try()
             may_draw = number <= drawn_count
-            if left_s < MIN_RUN_S or not (has_points or may_draw):
+            if left_s < MIN_RUN_S:
                 return
-            # Crash points come first, because their search has an end. Each kind of run gets half of the time.
-            if has_points and not (may_draw and self._spent_s[CRASHES_AT_POINTS] >= share_s):
-                self._try_points(min(left_s, share_s - self._spent_s[CRASHES_AT_POINTS]) if may_draw else left_s)
-            else:
+            if has_points and not may_draw:
+                self._try_points(left_s)
+            elif has_points and left_for_points_s > 0:
+                self._try_points(min(left_s, left_for_points_s))
+            elif may_draw:
                 self._run_drawn_steps(number, min(RUN_S, left_s) // 1)
                 number += 1
-            for passed in [each for each in self.state.results[1:] if each.verdict == "pass" and each.folder][:-1]:
-                shutil.rmtree(passed.folder, ignore_errors=True)  # Only the newest stays.
-                passed.folder = ""
+            else:
+                return
+            self._remove_older_passes()
 
     def notes(self) -> Iterator[str]:
         """Yield what the later runs have tried, and what they have not."""
-        yield from [f"Not tried: crash points ({self._why_no_points})."] if self._why_no_points else self.points.notes()
+        if self._has_surveyed:
+            yield from self.points.notes()
+        else:
+            why = self._why_no_points or "the time was used"
+            yield f"Not tried: crash points ({why})."
         if not self._spent_s[DRAWN_STEPS]:
             yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
         if untried := sorted(self._left_out - self._tried):
@@ -147,28 +158,44 @@ class _Series:
         run = self._run_to_verdict(drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s), DRAWN_STEPS)
         self._save_reproduction(run)
         steps = steps_of(run.plan.experiment.faults)
-        names = {fault.name for step in steps for fault in step.faults}
-        skipped = {event.fault: event.why for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
-        self._left_out |= {_without_number(name) if name in names else name for name in skipped}
-        untested = skipped | ineffective_faults(run.recording)
-        for step_number in {event.number for event in events_of(run.recording, StepEnded)}:
-            faults = [fault for fault in steps[step_number - 1].faults if fault.name not in untested]
-            self._tried |= {word for fault in faults for word in (fault.kind, _without_number(fault.name or ""))}
+        drawn_names = fault_names(run.plan.experiment.faults)
+        skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
+        for name in skipped:
+            self._left_out.add(_without_number(name) if name in drawn_names else name)
+
+        untested = skipped.union(ineffective_faults(run.recording))
+        for ended in events_of(run.recording, StepEnded):
+            for fault in steps[ended.number - 1].faults:
+                if fault.name not in untested:
+                    self._tried |= {fault.kind, _without_number(fault.name or "")}
+
+    def _remove_older_passes(self) -> None:
+        """Delete the folders of the runs that have passed, except those of the default plan and of the newest."""
+        later_runs = self.state.results[1:]
+        passes = [each for each in later_runs if each.verdict == "pass" and each.folder]
+        for passed in passes[:-1]:
+            shutil.rmtree(passed.folder, ignore_errors=True)
+            passed.folder = ""
 
     # Crash points.
 
+    def _has_points_to_try(self) -> bool:
+        if self._why_no_points:
+            return False
+        return not self._has_surveyed or bool(self.points.next_run())
+
     def _try_points(self, limit_s: float) -> None:
         """Run the survey if that is still due, and otherwise the next trials."""
-        aims = {} if self._why_no_points else self.points.next_run()
-        trials = list(aims.values()) or self.points.survey()
+        trials_by_case = self.points.next_run() if self._has_surveyed else {}
+        trials = list(trials_by_case.values()) or self.points.survey()
         settings = [_time_limit(max(MIN_RUN_S, limit_s // 1))] if limit_s < math.inf else []
         plan = _with_faults(self.first_plan, faults_of(trials), self.first_plan.seed, *settings)
-        progress = self.points.progress() if aims else "only to see which there are"
+        progress = self.points.progress() if trials_by_case else "only to see which there are"
         run = self._run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} ({progress})")
-        hit_numbers = self.points.learn(run.recording, list(aims))
-        self._why_no_points = ""
+        hit_numbers = self.points.learn(run.recording, list(trials_by_case))
+        self._has_surveyed = True
         self._save_reproduction(run)
-        if run.verdict.verdict == "fail" and aims:
+        if run.verdict.verdict == "fail" and trials_by_case:
             last = _blamed_step(run) or len(trials)
             self._single_out([trials[number - 1] for number in hit_numbers if number <= last])
 
@@ -185,7 +212,7 @@ class _Series:
                 return
             shutil.rmtree(run.folder, ignore_errors=True)
         chain = "; then ".join(describe_point(trial.points[-1]) for trial in trials)
-        if trials[1:]:
+        if len(trials) > 1:
             failed.details.append(f"No crash did that again by itself, so it may take several. They came {chain}.")
 
     # One run.
@@ -225,8 +252,11 @@ class _Series:
         assert run.folder is not None, "a run on processes has a folder"
         if any(check.result == "fail" for check in run.verdict.checks.values()):
             steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
+            faults: list[FaultTable] = []
+            for step in steps:
+                faults += step.faults
             with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
-                plan = _with_faults(self.first_plan, [fault for step in steps for fault in step.faults], run.plan.seed)
+                plan = _with_faults(self.first_plan, faults, run.plan.seed)
                 write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
 
 
@@ -280,7 +310,10 @@ def _whole_default_plan(plan: Plan) -> DefaultPlan:
 def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings: str) -> Plan:
     """Load the file of a plan with these steps in place of its own."""
     assert plan.with_override is not None, "the plan comes from a file"
-    ends_s = [fault.at.high + length.high for fault in faults if fault.at and (length := fault.length())]
+    ends_s = []
+    for fault in faults:
+        if fault.at and (length := fault.length()):
+            ends_s.append(fault.at.high + length.high)
     duration_s = max(round(max(ends_s, default=0) + GAP_S, 3), plan.experiment.workload.stages_s)
     values = {
         "faults": [as_written(fault) for fault in faults],
