@@ -65,30 +65,23 @@ def draw_steps(
 ) -> list[Fault]:
     """Return stepwise faults whose times fill at least `length_s`, or [] if the system can have no fault.
 
-    Each name ends with the number of its step. If the system `elects` a leader, many faults aim at that node.
+    Each name ends with the number of its step. If the system `elects` a leader, many faults target that node.
     All times are multiplied by `stretch`.
     """
     random = random_stream(seed, "steps")
     left_out = left_out_of_draw(experiment, elects=elects)
     weights: dict[str, int] = {}
     steps: list[PlannedStep] = []
-    previous_name = ""
+    previous_name = None
     while not steps or needed_s(steps) < length_s / stretch:
         of_plan, others = _candidates(experiment, random, elects=elects)
         others = [step for step in others if not step.is_among(left_out)]
-        repetitions = [
-            step for step in (*of_plan, *others) if (step.crashes or step.during) and step.name == previous_name
-        ]
-        takeovers = [step for step in of_plan if step.fault.is_failover()]
-        if takeovers and not steps:  # The run measures the first takeover, and fits its later faults to it.
-            choices = takeovers
-        elif repetitions and random.random() < REPEAT_SHARE:
-            choices = repetitions
-        else:
-            choices = of_plan if not others or (of_plan and random.random() < PLAN_SHARE) else others
+        choices = _draw_group(of_plan, others, previous_name, random)
         if not choices:
             return []
-        (step,) = random.choices(choices, [weights.setdefault(each.name, random.choice(WEIGHTS)) for each in choices])
+        for choice in choices:  # A kind of step keeps its first weight for the whole run.
+            weights.setdefault(choice.name, random.choice(WEIGHTS))
+        (step,) = random.choices(choices, [weights[choice.name] for choice in choices])
         previous_name = step.name
         steps.append(_numbered(step, len(steps) + 1))
     return schedule(steps, stretch, elects=elects)
@@ -100,6 +93,25 @@ def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str
     if "crash-all" in left_out:
         left_out["restart-majority"] = left_out["crash-all"]
     return {name: why for name, why in left_out.items() if why != ONLY_BETWEEN_SERVICES}
+
+
+def _draw_group(
+    of_plan: list[PlannedStep], others: list[PlannedStep], previous_name: str | None, random: Random
+) -> list[PlannedStep]:
+    """Return the group from which the next step is drawn. `previous_name` is None for the first step."""
+    takeovers = [step for step in of_plan if step.fault.is_failover()]
+    if takeovers and previous_name is None:  # The run measures the first takeover, and fits its later faults to it.
+        return takeovers
+
+    same_as_previous = [step for step in of_plan + others if step.name == previous_name]
+    repetitions = [step for step in same_as_previous if step.crashes or step.during]
+    if repetitions and random.random() < REPEAT_SHARE:
+        return repetitions
+    if not others:
+        return of_plan
+    if of_plan and random.random() < PLAN_SHARE:
+        return of_plan
+    return others
 
 
 def _candidates(
@@ -118,7 +130,8 @@ def _candidates(
             if len(replicas) > 1 and not (service.stub or service.leave_out):
                 cluster = _Replicas(replicas, random, is_alone=False)
                 others += cluster.crashes()
-                others += [*cluster.network_faults(), *cluster.combinations()] if has_peers(system, name) else []
+                if has_peers(system, name):
+                    others += [*cluster.network_faults(), *cluster.combinations()]
     elif len(nodes) > 1:
         cluster = _Replicas(nodes, random, is_alone=True)
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
@@ -155,7 +168,8 @@ class _Replicas:
         share = self.random.choice((0.02, 0.1, 0.3))
         yield PlannedStep("flaky-links", Reset(source=[*self.nodes], dest=[*self.nodes], probability=share), FAILOVER_S)
         yield self._delay(first, [second, *rest])
-        pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": HEAD_START_S * self.is_alone})
+        head_start_s = HEAD_START_S if self.is_alone else 0.0
+        pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": head_start_s})
         yield PlannedStep("pause-minority", pause, self._absence_s())
 
     def crashes(self) -> Iterator[PlannedStep]:
@@ -245,9 +259,9 @@ class _Replicas:
 
 def _actions_without_restart(plan: Sequence[PlannedStep], system: ServiceSystem) -> list[PlannedStep]:
     """Return the plan's single actions, except upgrades: a correct node may refuse to start without its peers."""
-    upgrades = {
-        name for service in system.services.values() for name, action in service.actions.items() if action.start
-    }
+    upgrades: set[str] = set()
+    for service in system.services.values():
+        upgrades |= {name for name, action in service.actions.items() if action.start}
     actions = (step for step in plan if not step.during)
     return [step for step in actions if isinstance(step.fault, Operator) and step.fault.command not in upgrades]
 
@@ -261,4 +275,5 @@ def _restart_behind_link(plan: Sequence[PlannedStep], random: Random) -> Iterato
 
 
 def _numbered(step: PlannedStep, number: int) -> PlannedStep:
-    return step._replace(name=f"{step.name}-{number}", during=step.during and _numbered(step.during, number))
+    during = _numbered(step.during, number) if step.during else None
+    return step._replace(name=f"{step.name}-{number}", during=during)

@@ -6,6 +6,7 @@ or stop, and the run would prove nothing. A target such as "leader" is known onl
 """
 
 from collections.abc import Collection
+from itertools import chain
 
 from chaosctl.experiment.targets import TargetEntry, target_entries, target_names
 from chaosctl.experiment.validation.scope import Scope
@@ -19,26 +20,36 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
     experiment = scope.experiment
     crashes = {number: fault for number, fault in enumerate(experiment.faults) if isinstance(fault, Crash)}
     replicas = experiment.system.replicas()
-    all_nodes = [node for nodes in replicas.values() for node in nodes]
+    all_nodes = list(chain.from_iterable(replicas.values()))
     groups = {**experiment.network.regions, **experiment.system.nodes_by_service_role(), "all": all_nodes}
 
     def nodes_of(names: Collection[TargetEntry]) -> set[str]:
-        return {node for name in names if isinstance(name, str) for node in groups.get(name, [name])}
+        nodes: set[str] = set()
+        for name in names:
+            if isinstance(name, str):
+                nodes.update(groups.get(name, [name]))
+        return nodes
 
-    wiped = nodes_of(
-        [name for crash in crashes.values() if crash.disk == "wipe" for name in target_entries(crash.target)]
-    )
+    wiped: set[str] = set()
+    for crash in crashes.values():
+        if crash.disk == "wipe":
+            wiped |= nodes_of(target_entries(crash.target))
+
+    is_only_service = len(replicas) == 1
     for nodes in replicas.values():
         limit = len(nodes) - majority(len(nodes))
         harmed = wiped.intersection(nodes)
         for number, crash in crashes.items():
-            entries = target_entries(crash.target)
-            named = nodes_of(entries).intersection(nodes)
-            # With several services, a keyword may choose a node of any of them.
-            if not crash.damage or not (len(replicas) == 1 or nodes_of(target_names(crash.target)) & set(nodes)):
+            if not crash.damage:
                 continue
-            harmed |= named
-            count = max(len(harmed), 1, _least_count(entries, len(nodes)) if len(replicas) == 1 else 0)
+            # With several services, a keyword may choose a node of any of them.
+            if not is_only_service and nodes_of(target_names(crash.target)).isdisjoint(nodes):
+                continue
+            entries = target_entries(crash.target)
+            harmed |= nodes_of(entries).intersection(nodes)
+            count = max(len(harmed), 1)
+            if is_only_service:
+                count = max(count, _least_count(entries, len(nodes)))
             if count > limit:
                 scope.diagnostics.add(("faults", number, "disk"), _problem(crash, count, limit, len(nodes)))
                 return
@@ -46,9 +57,16 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
 
 def _least_count(entries: list[TargetEntry], node_count: int) -> int:
     """Return how many nodes a target chooses at least. A draw avoids the nodes of the entries before it."""
-    sizes: dict[TargetEntry, int] = {"majority": majority(node_count), "minority": node_count - majority(node_count)}
-    draws = [sizes.get(entry, int(entry in ("follower", "random"))) for entry in entries]
-    return sum(draws) + (bool(entries) and not draws[0])
+    draw_sizes: dict[TargetEntry, int] = {
+        "majority": majority(node_count),
+        "minority": node_count - majority(node_count),
+        "follower": 1,
+        "random": 1,
+    }
+    counts = [draw_sizes.get(entry, 0) for entry in entries]
+    if counts and counts[0] == 0:  # Any other entry counts only as the first, because a later one may repeat a node.
+        counts[0] = 1
+    return sum(counts)
 
 
 def _problem(crash: Crash, count: int, limit: int, node_count: int) -> str:
