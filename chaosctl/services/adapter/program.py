@@ -191,10 +191,12 @@ class Program(System):
             response = session.send_slow(request, self._values, timeout_s)
             if self._should_log_in(response):
                 response = session.send_slow(request, session.logged_in_values(), timeout_s)
-            session.secret_exchange(toml_key, request, response).raise_unless_accepted()
         except (Refused, Indeterminate) as error:
-            why = str(error).removeprefix(f"{toml_key}: ")  # An error about the response names the key already.
-            raise Refused(f"{toml_key}: {why}", ErrorCode.NOT_SUPPORTED) from error
+            raise Refused(f"{toml_key}: {error}", ErrorCode.NOT_SUPPORTED) from error
+        try:
+            session.secret_exchange(toml_key, request, response).raise_unless_accepted()
+        except (Refused, Indeterminate) as error:  # An error about the response names the key already.
+            raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error
 
     # Actions, the leader, operations and queries
 

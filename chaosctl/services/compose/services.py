@@ -125,11 +125,13 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
 
 def _note_remote_volumes(services: dict[str, ComposeService], project: ComposeProject) -> None:
     """Name the volumes whose content is somewhere else than in the engine, such as on NFS."""
-    for name in (volume.get("source") for service in services.values() for volume in service.volumes):
-        definition = project.settings.get("volumes", {}).get(name) or {}
-        has_device = definition.get("driver_opts", {}).get("device", "tmpfs") != "tmpfs"
-        if has_device or definition.get("driver", "local") != "local":
-            progress.warn(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
+    for service in services.values():
+        for volume in service.volumes:
+            name = volume.get("source")
+            definition = project.settings.get("volumes", {}).get(name) or {}
+            has_device = definition.get("driver_opts", {}).get("device", "tmpfs") != "tmpfs"
+            if has_device or definition.get("driver", "local") != "local":
+                progress.warn(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
 
 
 def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str:
@@ -194,17 +196,23 @@ def derive_tables(services: dict[str, ComposeService], project: ComposeProject) 
 
 
 def _derive_table(service: ComposeService, services: dict[str, ComposeService], project: ComposeProject) -> TomlTable:
-    others = {name: other for name, other in services.items() if other is not service}
-    needs = [name for name, other in others.items() if other.name in service.conditions]
-    uses = [name for name, other in others.items() if name in needs or service.mentions(other)]
+    needs, uses = [], []
+    is_awaited = False  # Whether another service starts only when this one has run to its end.
+    for name, other in services.items():
+        if other is service:
+            continue
+        if other.name in service.conditions:
+            needs.append(name)
+        if name in needs or service.mentions(other):
+            uses.append(name)
+        if other.conditions.get(service.name) == "service_completed_successfully":
+            is_awaited = True
+
     restarts = service.settings.get("restart", "no") != "no" or "restart_policy" in service.settings.get("deploy", {})
     table: TomlTable = {
         "container": {"service": service.name, "needs": needs, "uses": uses, "restarts": restarts},
         "start_timeout": duration_text(max(START_TIMEOUT_S, _time_until_unhealthy_s(service))),
     }
-    is_awaited = any(
-        other.conditions.get(service.name) == "service_completed_successfully" for other in others.values()
-    )
     if is_awaited:
         return table | {"once": True, "start_timeout": ONCE_TIMEOUT}
 
@@ -294,22 +302,32 @@ def _add_http_addresses(
             table.setdefault("ready", addresses[0])
     programs = programs_among(tables)
     has_entry = any({"operations", "ready", "entry"} & tables[name].keys() for name in programs)
+
+    # The workload may address a service itself, with a placeholder such as {api:8080}.
     addressed = {each["word"]: each["port"] for each in placeholders(workload) if each["port"]}
     for name in addressed.keys() & tables.keys():
         if not tables[name].get("kind"):
             tables[name].setdefault("ready", f"http://{{listen:{addressed[name]}}}")
-    choices = [choice for choice in entry_choices(tables, services) if choice.service not in addressed]
-    if not programs or has_entry or (addressed.keys() & programs and not choices):
+    if has_entry or not programs:
         return
 
+    choices = [choice for choice in entry_choices(tables, services) if choice.service not in addressed]
     if len(choices) == 1:
         tables[choices[0].service]["ready"] = choices[0].ready
-        return
+    elif choices or addressed.keys().isdisjoint(programs):  # A scenario that addresses a program can do without one.
+        diagnostics.add(("system", "compose"), _question_for_entry(choices, tables, services))
+        diagnostics.raise_if_any()
+
+
+def _question_for_entry(
+    choices: list[Choice], tables: dict[str, TomlTable], services: dict[str, ComposeService]
+) -> str:
+    """Return the error that asks which service gets the requests, with a command for each answer."""
     if choices:
         question = "which service gets the requests? Choose one:"
     else:
         question = "which service gets the requests? None publishes an HTTP port. Choose one, and fill in its PORT:"
-        choices = [Choice(name, "http://{listen:PORT}") for name in ranked_programs(tables, services) or programs]
+        programs = ranked_programs(tables, services) or programs_among(tables)
+        choices = [Choice(name, "http://{listen:PORT}") for name in programs]
     commands = [_command_with([f"system.services.{name}.ready={ready}"]) for name, ready in choices]
-    diagnostics.add(("system", "compose"), "\n  ".join([question, *commands]))
-    diagnostics.raise_if_any()
+    return "\n  ".join([question, *commands])

@@ -4,12 +4,13 @@ Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytes
 `chaosctl new application` adds a scenario and what chaosctl has recognised, for the user to change.
 """
 
+from collections.abc import Iterator
 from pathlib import Path
 
-from chaosctl.experiment.values import toml_key, toml_text
+from chaosctl.experiment.values import TomlTable, toml_key, toml_text
 from chaosctl.services.compose.compose_file import opening_lines
 from chaosctl.services.compose.entry import entry_choices, ranked_programs
-from chaosctl.services.compose.project import read_project, with_override_file
+from chaosctl.services.compose.project import ComposeService, read_project, with_override_file
 from chaosctl.services.compose.remedies import free_file_name, remedies_for
 from chaosctl.services.compose.services import derive_tables, name_services
 
@@ -43,25 +44,39 @@ def compose_starter(file: Path) -> dict[Path, str]:
     project = read_project([file], {})
     services = name_services(project)
     remedies = remedies_for(services, project)
-    second_file = {free_file_name(Path()): f"{remedies.second_file}\n"} if remedies.second_file else {}
-    compose = [str(path) for path in (*with_override_file([file]), *second_file)] if second_file else str(file)
+    compose: str | list[str] = str(file)
+    other_files = {}
+    if remedies.second_file:
+        second_file = free_file_name(Path())
+        other_files[second_file] = f"{remedies.second_file}\n"
+        compose = [str(path) for path in (*with_override_file([file]), second_file)]
+
+    started = {name: service for name, service in services.items() if name not in remedies.skipped}
+    tables = derive_tables(started, project)
     lines = [f"# {reason}" for reason in remedies.reasons]
     lines += [f"skip = {toml_text(remedies.skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
-
-    services = {name: service for name, service in services.items() if name not in remedies.skipped}
-    tables = derive_tables(services, project)
-    choices = [f"{toml_key(name)}.ready = {toml_text(address)}" for name, address in entry_choices(tables, services)]
-    if choices:
-        lines.append(f"{choices[0]}  # It gets the requests.")
-        lines += [f"# {choice}  # Or this one." for choice in choices[1:]]
-    else:
-        lines.append("# No service publishes an HTTP port. Choose which gets the requests, and fill in its PORT.")
-        lines += [f'# {toml_key(name)}.ready = "http://{{listen:PORT}}"' for name in ranked_programs(tables, services)]
-
-    for name in [choice.service for choice in entry_choices(tables, services)][:1]:
-        lines.append(f'# {toml_key(name)}.before_start = ["python", "manage.py", "migrate"]  # If you run it by hand.')
+    lines += _entry_lines(tables, started)
     lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
     for name, table in tables.items():
         keys = [key for key in ("kind", "once", "stub") if key in table]
         lines += [f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in keys]
-    return {Path(STARTER_FILE): opening_lines(Path.cwd(), compose) + "\n".join(lines) + "\n"} | second_file
+
+    experiment = opening_lines(Path.cwd(), compose) + "\n".join(lines) + "\n"
+    return {Path(STARTER_FILE): experiment} | other_files
+
+
+def _entry_lines(tables: dict[str, TomlTable], services: dict[str, ComposeService]) -> Iterator[str]:
+    """Yield the lines that say which service gets the requests. All but the likeliest choice are comments."""
+    choices = entry_choices(tables, services)
+    if not choices:
+        yield "# No service publishes an HTTP port. Choose which gets the requests, and fill in its PORT."
+        for name in ranked_programs(tables, services):
+            yield f'# {toml_key(name)}.ready = "http://{{listen:PORT}}"'
+        return
+
+    likeliest, *others = choices
+    entry = toml_key(likeliest.service)
+    yield f"{entry}.ready = {toml_text(likeliest.ready)}  # It gets the requests."
+    for other in others:
+        yield f"# {toml_key(other.service)}.ready = {toml_text(other.ready)}  # Or this one."
+    yield f'# {entry}.before_start = ["python", "manage.py", "migrate"]  # If you run it by hand.'

@@ -57,36 +57,41 @@ class _Signs:
     ) -> None:
         self._loopback = loopback
         self._resources = resources
-        self._outside_addresses = {
-            (node, split_address(address).port): split_address(mapping.outside)
-            for (node, _number), mapping in mappings.items()
-            for address in mapping
-        }
+        self._outside_addresses: dict[tuple[str, int], Address] = {}
+        for (node, _number), mapping in mappings.items():
+            for address in mapping:
+                self._outside_addresses[node, split_address(address).port] = split_address(mapping.outside)
         self._ephemeral_ports = ephemeral_ports()
         self._previous_sockets: set[_NodeSocket] = set()
         self._own_sockets: dict[Address | None, socket.socket] = {}
 
     def among(self, sockets: set[_NodeSocket]) -> list[UdpUse]:
         """Return the signs since the last call. Those at declared ports come first, because they have a sure remedy."""
-        flows = {(each.port, each.remote_port) for each in sockets}
-        if len({each.node for each in sockets}) > 1:
-            flows |= {UDP_PORTS.unpack(head) for head in self._receive(None) if len(head) == UDP_PORTS.size}
-
+        flows = self._flows(sockets)
         uses = []
         for each in sorted(sockets):
             is_reached = any((other.port, each.port) in flows for other in sockets if other.node != each.node)
-            # Some resolvers choose a random port for each question, and close it after the answer.
-            is_lasting = each in self._previous_sockets
-            if outside := self._outside_addresses.get((each.node, each.port)):
-                is_reached |= bool(self._receive(outside))
-            if (
-                outside
-                or is_reached
-                or (is_lasting and not each.remote_port and each.port not in self._ephemeral_ports)
-            ):
+            outside = self._outside_addresses.get((each.node, each.port))
+            if outside and self._receive(outside):
+                is_reached = True
+            if outside or is_reached or self._seems_to_listen(each):
                 uses.append(UdpUse(each.node, each.port, is_declared=bool(outside), is_proven=is_reached))
         self._previous_sockets = sockets
         return sorted(uses, key=lambda use: not use.is_declared)
+
+    def _flows(self, sockets: set[_NodeSocket]) -> set[tuple[int, int]]:
+        """Return the sender's and the receiver's port of each socket, and of each new datagram that we can see."""
+        flows = {(each.port, each.remote_port) for each in sockets}
+        nodes = {each.node for each in sockets}
+        if len(nodes) > 1:
+            flows |= {UDP_PORTS.unpack(head) for head in self._receive(None) if len(head) == UDP_PORTS.size}
+        return flows
+
+    def _seems_to_listen(self, node_socket: _NodeSocket) -> bool:
+        if node_socket.remote_port or node_socket.port in self._ephemeral_ports:
+            return False
+        # It must last, because some resolvers choose a random port for each question, and close it after the answer.
+        return node_socket in self._previous_sockets
 
     def _receive(self, address: Address | None) -> list[bytes]:
         """Return the start of each new datagram for an address. With None, of all in the network, if we may see them.
@@ -121,8 +126,8 @@ def _read_table(loopback: Loopback, owners: SocketOwners) -> Iterator[set[_NodeS
 def _ask_processes(root_pids: RootPids) -> Iterator[set[_NodeSocket]]:
     """The same for macOS, where only root may read the table of all sockets."""
     while True:
-        yield {
-            _NodeSocket(node, each.local_port, each.remote_port)
-            for node, root in root_pids().items()
-            for each in connections_of([root, *descendants(root)], "udp")
-        }
+        sockets = set()
+        for node, root in root_pids().items():
+            for each in connections_of([root, *descendants(root)], "udp"):
+                sockets.add(_NodeSocket(node, each.local_port, each.remote_port))
+        yield sockets
