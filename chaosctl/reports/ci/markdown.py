@@ -109,11 +109,11 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
             yield escape(diagram.caption)
     if summary.description:
         yield escape(summary.description)
-    if episodes := summary.episodes:
-        yield table(episodes.table(run.recording), (LEFT, RIGHT, LEFT, LEFT))
-        for episode in episodes.opened:
-            rows = [(time_text(detail.time_ns), detail.text) for detail in episode.details]
-            yield table([("Time", episode.row.fault), *rows], (RIGHT, LEFT))
+    if fault_timeline := summary.fault_timeline:
+        yield table(fault_timeline.table(run.recording), (LEFT, RIGHT, LEFT, LEFT))
+        for entry in fault_timeline.opened:
+            rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
+            yield table([("Time", entry.row.fault), *rows], (RIGHT, LEFT))
     elif facts := summary.facts:
         yield table([("Time", "Fact"), *fact_rows(run, facts)], (RIGHT, LEFT))
     yield from map(escape, [*summary.remarks, *summary.limits])

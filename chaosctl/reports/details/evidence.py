@@ -25,7 +25,7 @@ from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.details.harms import distinct_causes, failed_checks
-from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
 from chaosctl.reports.sequence.words import request_words
 from chaosctl.reports.wording.commands import run_argument
@@ -122,7 +122,7 @@ def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | N
     if not recording.faults or not any(finding.time_ns or finding.faults for finding in check.evidence):
         return ""
     # A check that follows a request may name no fault. Then those on the request's way are to blame.
-    faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
+    faults = flow.faults if flow and not check.evidence[0].faults else excerpt_of_failure(recording, check).faults
     return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
 
 

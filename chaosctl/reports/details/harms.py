@@ -21,7 +21,7 @@ from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 
 
 class Cause(NamedTuple):
@@ -155,7 +155,7 @@ def cause_of_check(recording: Recording, check: CheckResult) -> Cause:
     faults = Phases.of(recording).faults
     if recording.info.has_real_programs and len(faults) > 1:  # We cannot follow the messages that led there.
         return Cause(faults)
-    return Cause(tuple(scene_of_failure(recording, check).faults))
+    return Cause(tuple(excerpt_of_failure(recording, check).faults))
 
 
 def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:

@@ -23,8 +23,8 @@ from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.notes import Notes
-from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step, join
 from chaosctl.reports.sequence.threads import (
     MAX_TOTAL_ROWS,
@@ -153,7 +153,7 @@ class _Steps:
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
         self._calls, self._clients = _calls_by_row(recording), _clients(recording)
-        self._notes = Notes(recording, Scene(-END_OF_TIME, END_OF_TIME, [], entries=entries))
+        self._notes = Notes(recording, Excerpt(-END_OF_TIME, END_OF_TIME, [], entries=entries))
         messages = [entry for entry in entries if isinstance(entry, Sent)]
         self._requests = {one.thread: one for one in messages if one.row.process in self._clients}
         replies = (one for one in messages if one.delivered_ns is not None and one.row.dest in self._clients)

@@ -88,9 +88,9 @@ def _run_page(run: StoredRun) -> str:
     if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):
         title = f"{baseline.verdict}: {baseline_text.title(baseline)}"
     has_true_times = not run.recording.info.is_counterexample
-    outline, episodes = summary.outline, summary.episodes
-    facts = [] if episodes else outline.as_facts() if outline else summary.facts
-    times_ns = episodes.times_ns() if episodes else [fact.time_ns for fact in facts]
+    outline, fault_timeline = summary.outline, summary.fault_timeline
+    facts = [] if fault_timeline else outline.as_facts() if outline else summary.facts
+    times_ns = fault_timeline.times_ns() if fault_timeline else [fact.time_ns for fact in facts]
     rows = fact_rows(run, facts, MAX_TIMELINE_LINES)
     operations = plots.latency_plot(run, scale)
     clickable = [point.call for group in operations.groups for point in group.drawn if point.call]
@@ -104,14 +104,14 @@ def _run_page(run: StoredRun) -> str:
         summary=summary,
         timeline=[(None if row[0] == LEFT_OUT else fact.time_ns, *row) for fact, row in zip(facts, rows, strict=False)],
         diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
-        episodes=episodes,
+        fault_timeline=fault_timeline,
         headings=step_headings(run.recording),
         time_text=time_text,
         tables=tables,
         unserved=unserved,
         symbols=UNICODE,
         scale=scale,
-        bands=fault_bands(phases, scale, episodes),
+        bands=fault_bands(phases, scale, fault_timeline),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
         operations=operations,
         has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,

@@ -31,7 +31,7 @@ from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.gaps import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.timeline.episodes import Episodes
+from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.wording.formatting import SLICE_LABELS, format_metric, span_text, time_text, time_ticks
 from chaosctl.support.text import printable, printable_json
@@ -79,18 +79,18 @@ class Band:
     where: str
     is_blamed: bool = False
     step: str = ""
-    """The number and the name of the episode that the fault begins."""
+    """The number and the name of the timeline entry that the fault begins."""
 
 
-def fault_bands(phases: Phases, scale: Scale, episodes: Episodes | None = None) -> list[Band]:
+def fault_bands(phases: Phases, scale: Scale, fault_timeline: FaultTimeline | None = None) -> list[Band]:
     """Return a band for each occurrence of a fault within the scale."""
     visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
     bands = {fault.row.occurrence: _band(fault, scale) for fault in islice(visible, MAX_BANDS)}
-    for episode in episodes.shown if episodes else ():
-        for position, fault in enumerate(episode.faults):
+    for entry in fault_timeline.shown if fault_timeline else ():
+        for position, fault in enumerate(entry.faults):
             if band := bands.get(fault.row.occurrence):
-                step = "" if position else f"{episode.number} {episode.row.fault}"
-                bands[fault.row.occurrence] = replace(band, is_blamed=episode.is_blamed, step=step)
+                step = "" if position else f"{entry.number} {entry.row.fault}"
+                bands[fault.row.occurrence] = replace(band, is_blamed=entry.is_blamed, step=step)
     return list(bands.values())
 
 

@@ -1,4 +1,4 @@
-"""Turns the operations and messages of a scene into arrows.
+"""Turns the operations and messages of an excerpt into arrows.
 
 an operation    an arrow from the client, and one back, or a note if no answer came
 a message       an arrow where it was sent, and another if it arrived late or twice
@@ -13,7 +13,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
@@ -32,15 +32,15 @@ MIN_LATE_NS = 20 * NS_PER_MS
 class Arrows:
     """Draws what travels between lifelines. The messages of a client are drawn as its operations."""
 
-    def __init__(self, recording: Recording, scene: Scene, far_side: Sequence[str]) -> None:
-        self._scene = scene
+    def __init__(self, recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> None:
+        self._excerpt = excerpt
         self._far_side = far_side
         self._info = recording.info
         self._clients = {row.client for row in recording.operations}
         self._crashes = [row for row in recording.faults if row.is_crash_start]
-        self._faults_at_a_type = {row.occurrence for row in recording.faults if _aims_at_a_message_type(row)}
-        followed = [message for message in scene.messages if message.thread in scene.calls]
-        self._requests = {message.thread: message for message in scene.messages if self.is_request(message)}
+        self._faults_at_a_type = {row.occurrence for row in recording.faults if _targets_a_message_type(row)}
+        followed = [message for message in excerpt.messages if message.thread in excerpt.calls]
+        self._requests = {message.thread: message for message in excerpt.messages if self.is_request(message)}
         self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
 
     def is_request(self, message: Sent) -> bool:
@@ -50,7 +50,7 @@ class Arrows:
     def of_operation(self, row: Operation, call: Call) -> Step:
         """Return the step of an operation's invocation or completion."""
         thread = call.invoked.index
-        is_evidence = thread in self._scene.evidence.calls
+        is_evidence = thread in self._excerpt.evidence.calls
         rank = Rank.ESSENTIAL if is_evidence else Rank.TURN
         client = self._client_at(call.invoked.node)
         if row.type == "invoke":
@@ -70,7 +70,7 @@ class Arrows:
         if self._info.has_real_programs and row.error and row.error[1:] and call.outcome != "ok":
             # Our code for the error of a real program says little. For any status 500, it is "crash".
             words = printable(f"{call.invoked.f}: {shorten(str(row.error[1]), MAX_ERROR_CHARS, placeholder='...')}")
-        if any(thread < index < row.index for index in self._scene.calls):  # Another request stands in between.
+        if any(thread < index < row.index for index in self._excerpt.calls):  # Another request stands in between.
             words += f" ({request_words(call)})"
         reply = self._replies.get(thread)
         if (
@@ -89,7 +89,7 @@ class Arrows:
             senders=(sender,),
             receivers=(client,),
             label=words,
-            remark="this write is later lost" if thread in self._scene.lost_writes else "",
+            remark="this write is later lost" if thread in self._excerpt.lost_writes else "",
             is_answer=True,
             is_marked=is_evidence,
             is_of_request=True,
@@ -99,7 +99,7 @@ class Arrows:
 
     def answer_before_crash(self, message: Sent) -> Operation | None:
         """Return the completion that a reply brings, if its sender crashes before it arrives."""
-        call = self._scene.calls.get(message.thread) if message.thread is not None else None
+        call = self._excerpt.calls.get(message.thread) if message.thread is not None else None
         if call is None or message is not self._replies.get(message.thread) or message.delivered_ns != call.ended_ns:
             return None
         crashes = (row for row in self._crashes if message.row.process in row.targets)
@@ -130,7 +130,7 @@ class Arrows:
     def _is_shown(self, message: Sent) -> bool:
         row = message.row
         is_between_nodes = row.process != row.dest and self._clients.isdisjoint([row.process, row.dest])
-        return is_between_nodes and message in self._scene.actions
+        return is_between_nodes and message in self._excerpt.actions
 
     def _arrow(self, message: Sent) -> Arrow:
         row = message.row
@@ -149,17 +149,17 @@ class Arrows:
         )
 
     def _rank(self, message: Sent) -> Rank:
-        scene = self._scene
-        if message.row.id in scene.evidence.messages:
+        excerpt = self._excerpt
+        if message.row.id in excerpt.evidence.messages:
             return Rank.ESSENTIAL
         if message.is_periodic:  # It is drawn for what it caused.
             return Rank.REPEAT
-        is_aimed_at = bool(message.faults & self._faults_at_a_type)
-        is_of_evidence = message.thread in scene.evidence.calls
-        return Rank.CLUE if is_aimed_at or is_of_evidence else Rank.STEP
+        is_targeted = bool(message.faults & self._faults_at_a_type)
+        is_of_evidence = message.thread in excerpt.evidence.calls
+        return Rank.CLUE if is_targeted or is_of_evidence else Rank.STEP
 
 
-def _aims_at_a_message_type(row: FaultRow) -> bool:
+def _targets_a_message_type(row: FaultRow) -> bool:
     match = row.fault.single_messages()
     return row.phase == "applied" and bool(match and match.message)
 

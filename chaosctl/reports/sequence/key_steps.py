@@ -1,4 +1,4 @@
-"""Picks the steps of a scene that its pattern calls key steps, and labels them with the pattern's explanations.
+"""Picks the steps of an excerpt that its pattern calls key steps, and labels them with the pattern's explanations.
 
 The outline of a run (reports/timeline/outline.py) tells these steps between the facts of the timeline.
 """
@@ -8,18 +8,18 @@ from dataclasses import replace
 
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.reports.sequence.arrows import Arrows
-from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, Step
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Sent, work_id
 from chaosctl.reports.sequence.words import words_for
 
 
-def key_steps_of(recording: Recording, scene: Scene) -> Iterator[Step]:
+def key_steps_of(recording: Recording, excerpt: Excerpt) -> Iterator[Step]:
     """Yield the key steps in order. An answer to a client is a note on its sender, because clients get no lifeline."""
     info = recording.info
-    arrows = Arrows(recording, scene, far_side=())
-    told = _told_actions(info, scene)
-    for entry in scene.entries:
+    arrows = Arrows(recording, excerpt, far_side=())
+    told = _told_actions(info, excerpt)
+    for entry in excerpt.entries:
         action = entry.message if isinstance(entry, Delivered) else entry
         if not isinstance(action, Action) or action not in told:
             continue
@@ -33,24 +33,24 @@ def key_steps_of(recording: Recording, scene: Scene) -> Iterator[Step]:
             yield Note(time_ns=action.row.time, lifelines=(action.row.process,), text=text, topic=action.row.type)
 
 
-def _told_actions(info: RunInfo, scene: Scene) -> set[Action]:
+def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
     """Return the actions with an explanation, but of only one transaction, because two would read as one.
 
-    It is the transaction that the evidence cites or a fault aimed at, or else one that a fault has touched, or else
+    It is the transaction that the evidence cites or a fault targeted, or else one that a fault has touched, or else
     one that succeeded. A refusal that happened by chance would hide how the protocol works.
     """
-    actions = [entry for entry in scene.entries if isinstance(entry, Action) and entry in scene.actions]
+    actions = [entry for entry in excerpt.entries if isinstance(entry, Action) and entry in excerpt.actions]
     explained = [action for action in actions if _explanation(info, action)]
     transactions = {action.thread for action in explained if work_id(info, action.fields)}
     messages = [action for action in explained if isinstance(action, Sent)]
     lost = [message for message in messages if message.lost_because]
     touched = [message for message in messages if message.faults]
 
-    others = [*scene.milestone_events, *explained]
-    refused = {thread for thread, call in scene.calls.items() if call.outcome == "fail" and call.is_answered}
+    others = [*excerpt.milestone_events, *explained]
+    refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
     if not info.is_scripted:  # A script means each of its operations.
         others.sort(key=lambda action: action.thread in refused)
-    for candidate in (*scene.cited, *scene.aimed_at, *lost, *touched, *others):
+    for candidate in (*excerpt.cited, *excerpt.fault_targets, *lost, *touched, *others):
         if candidate.thread in transactions:
             return {action for action in explained if action.thread in (None, candidate.thread)}
     return set(explained)

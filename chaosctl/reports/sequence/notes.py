@@ -1,4 +1,4 @@
-"""Turns the faults and events of a scene into notes.
+"""Turns the faults and events of an excerpt into notes.
 
 a crash, pause or stall    a note on its nodes where it begins, and one where it ends
 another fault              the same, but across all lifelines
@@ -15,7 +15,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words
@@ -31,32 +31,32 @@ MAX_LOCAL_COMMIT_ENTRIES = 4
 class Notes:
     """Draws what happens to nodes, and what they report."""
 
-    def __init__(self, recording: Recording, scene: Scene) -> None:
+    def __init__(self, recording: Recording, excerpt: Excerpt) -> None:
         self._info = recording.info
-        self._scene = scene
+        self._excerpt = excerpt
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: duration is over)" if recording.complete else " (by chaosctl)"
-        self._event_counts = Counter(event.name for event in scene.events)
+        self._event_counts = Counter(event.name for event in excerpt.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
         """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
-        scene, fault = self._scene, self._faults.get(row.occurrence)
+        excerpt, fault = self._excerpt, self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
-        is_of_scene = fault in scene.faults and row.time <= max(scene.end_ns, scene.evidence.last_ns)
-        if not is_of_scene and not scene.spans(row.time):
+        is_of_excerpt = fault in excerpt.faults and row.time <= max(excerpt.end_ns, excerpt.evidence.last_ns)
+        if not is_of_excerpt and not excerpt.spans(row.time):
             return
 
-        rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
+        rank = Rank.ESSENTIAL if is_of_excerpt else Rank.TURN
         is_start = row.phase == "applied"
         targets = tuple(fault.row.targets)
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         # It hits only certain messages, and their arrows show that.
-        is_aimed = row.fault.is_aimed_at_messages(fault.row)
+        hits_single_messages = row.fault.is_aimed_at_messages(fault.row)
         if (style := row.fault.lifeline_notes) and set(targets).issubset(self._info.nodes):
             if is_start:
-                text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
+                text = printable(style.start_words + circumstances_of(row, [event.row for event in excerpt.events]))
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.sign, rank=rank)
             else:
                 text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
@@ -64,9 +64,9 @@ class Notes:
                 yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
         elif is_start:
             text = describe_fault(row, self._info.nodes)
-            is_optional = is_aimed and not scene.shows_each_fault  # Its arrows may get no row.
+            is_optional = hits_single_messages and not excerpt.shows_each_fault  # Its arrows may get no row.
             yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
-        elif not is_aimed and not row.fault.is_instant and row.fault.target_kinds():
+        elif not hits_single_messages and not row.fault.is_instant and row.fault.target_kinds():
             text = printable(f"{row.fault.noun_phrase()} {row.fault.end_verb}{by_whom}")
             yield Note(time_ns=row.time, text=text[0].upper() + text[1:], kind="recovery", rank=rank)
 
@@ -74,7 +74,7 @@ class Notes:
         """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
         row = event.row
         if row.role == RUNNER:
-            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._scene.spans(row.time):
+            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
                 text = "exits on its own"
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=Rank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
@@ -83,7 +83,7 @@ class Notes:
                 lifelines=(row.node,),
                 text=event_words(row, self._info),
                 kind=event_kind(row, self._info),
-                is_evidence=row.id in self._scene.evidence.events,
+                is_evidence=row.id in self._excerpt.evidence.events,
                 rank=rank,
                 topic=event.name,
                 transaction=work_id(self._info, row.fields),
@@ -91,13 +91,13 @@ class Notes:
 
     def _event_rank(self, event: Emitted) -> Rank | None:
         """Return the rank of a node's event, or None if it is not shown."""
-        row, scene = event.row, self._scene
-        if row.id in scene.evidence.events:
+        row, excerpt = event.row, self._excerpt
+        if row.id in excerpt.evidence.events:
             return Rank.ESSENTIAL
         follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
-        if event not in scene.actions or row.event not in scene.shown_events:
+        if event not in excerpt.actions or row.event not in excerpt.shown_events:
             return None
-        if event_kind(row, self._info) != "event" or event in scene.milestone_events:
+        if event_kind(row, self._info) != "event" or event in excerpt.milestone_events:
             return Rank.TURN
         is_rare = self._event_counts[event.name] <= len(self._info.nodes)
         return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP

@@ -1,7 +1,7 @@
 """Puts together the sequence diagram of a run.
 
 An application's diagram follows one request (request.py). Any other run is one on nodes: a pattern, a user's node
-program, or servers. Its scene becomes arrows and notes, and the clients and the busiest nodes get a lifeline.
+program, or servers. Its excerpt becomes arrows and notes, and the clients and the busiest nodes get a lifeline.
 
 If a partition cuts the nodes in two, its second group is the *far side*. It stands on the right, behind a `Wall`.
 """
@@ -23,11 +23,11 @@ from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
+from chaosctl.reports.sequence.excerpt import Excerpt, choose_excerpt, excerpt_of_operations
 from chaosctl.reports.sequence.key_steps import key_steps_of
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
-from chaosctl.reports.sequence.plot import Plot
+from chaosctl.reports.sequence.priorities import Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.sequence.scene import Scene, choose_scene, scene_of_operations
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Rank, Step
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
@@ -50,11 +50,11 @@ def diagram_of(run: StoredRun) -> Diagram | None:
         elif flow := first_request(run.recording, failed):
             diagram = diagram_of_request(flow)
         elif failed and not checks:
-            diagram = _diagram_of_nodes(run.recording, scene_of_operations(run.recording, failed))
+            diagram = _diagram_of_nodes(run.recording, excerpt_of_operations(run.recording, failed))
         else:
             name, failed = failure_to_draw(run, name, failed) if failed else (name, failed)
-            scene = replace(choose_scene(run.recording, failed), lost_writes=lost_operations(run))
-            diagram = _diagram_of_nodes(run.recording, scene)
+            excerpt = replace(choose_excerpt(run.recording, failed), lost_writes=lost_operations(run))
+            diagram = _diagram_of_nodes(run.recording, excerpt)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error.diagnostics[0].what))
         return None
@@ -94,13 +94,13 @@ def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Di
     )
 
 
-def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
-    partition = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
+def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
+    partition = next((fault for fault in excerpt.faults if len(fault.row.groups) == 2), None)
     far_side = partition.row.groups[1] if partition else ()
 
-    drawn = sorted(_steps_of(recording, scene, far_side), key=lambda pair: (pair[1].time_ns, _tie_order(pair[0])))
+    drawn = sorted(_steps_of(recording, excerpt, far_side), key=lambda pair: (pair[1].time_ns, _tie_order(pair[0])))
     steps = [step for _, step in drawn]
-    plot = Plot(recording, scene, drawn)
+    priorities = Priorities(recording, excerpt, drawn)
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
     nodes = [name for name in names if name in recording.info.nodes]
@@ -112,26 +112,26 @@ def _diagram_of_nodes(recording: Recording, scene: Scene) -> Diagram:
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
         caption=f"Left out: other operations{hidden_nodes}, and {messages}.",
-        causes=plot.causes,
-        parts=list(plot.parts()),
-        key_steps=list(_on_lifelines(list(key_steps_of(recording, scene)), nodes)),
+        causes=priorities.causes,
+        parts=list(priorities.parts()),
+        key_steps=list(_on_lifelines(list(key_steps_of(recording, excerpt)), nodes)),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
         wall=Wall(near_count, partition) if partition and near_count else None,
     )
 
 
-def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> Iterator[tuple[Entry, Step]]:
+def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> Iterator[tuple[Entry, Step]]:
     """Yield the arrows and notes in order of time, each with the entry that it shows."""
-    arrows = Arrows(recording, scene, far_side)
-    notes = Notes(recording, scene)
-    undrawn = {row.index: (row, call) for call in scene.calls.values() for row in call.rows}
+    arrows = Arrows(recording, excerpt, far_side)
+    notes = Notes(recording, excerpt)
+    undrawn = {row.index: (row, call) for call in excerpt.calls.values() for row in call.rows}
     # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
-    causing = {action.thread for action in scene.actions if isinstance(action, Sent) and arrows.is_request(action)}
+    causing = {action.thread for action in excerpt.actions if isinstance(action, Sent) and arrows.is_request(action)}
     undrawn |= {
         each.invoked.index: (each.invoked, each) for each in calls_of(recording) if each.invoked.index in causing
     }
-    for position, entry in enumerate(scene.entries):
+    for position, entry in enumerate(excerpt.entries):
         steps: Iterable[Step] = ()
         match entry:
             case Operation() if entry.index in undrawn:
@@ -146,10 +146,10 @@ def _steps_of(recording: Recording, scene: Scene, far_side: Sequence[str]) -> It
             case FaultRow():
                 steps = notes.of_fault(entry)
             case Emitted():
-                following = scene.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
+                following = excerpt.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
                 steps = () if commits_at_once(entry.row, following) else notes.of_event(entry)
         yield from ((entry, step) for step in steps)
-    for _, (row, call) in sorted(undrawn.items()):  # The scene was too long to read whole.
+    for _, (row, call) in sorted(undrawn.items()):  # The excerpt was too long to read whole.
         yield row, arrows.of_operation(row, call)
 
 

@@ -18,7 +18,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 from chaosctl.reports.sequence.words import request_words
 
 MAX_FAULTS_OF_LOSS = 3
@@ -41,7 +41,7 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     lost = lost_operations(run)
     if lost and (losses := main_losses(recording)):
         write, read, faults = losses[0]
-        cited = scene_of_failure(recording, check).calls
+        cited = excerpt_of_failure(recording, check).calls
         # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
         is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
         if lost.isdisjoint(cited) or is_cited_late:

@@ -32,7 +32,7 @@ class Rank(IntEnum):
     TURN = 1
     """A turning point: a change of leader, or a client's request or answer."""
     CLUE = 2
-    """A message that a fault aimed at, a commit, or a rare event."""
+    """A message that a fault targeted, a commit, or a rare event."""
     STEP = 3
     REPEAT = 4
     """Like earlier steps."""

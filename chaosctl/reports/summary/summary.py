@@ -38,7 +38,7 @@ from chaosctl.reports.summary.answers import (
 from chaosctl.reports.summary.reasons import doubts_of, is_fixed, reasons_of, remarks_of
 from chaosctl.reports.summary.rows import Row, metric_rows
 from chaosctl.reports.summary.stops import deployment_rows
-from chaosctl.reports.timeline.episodes import Episodes, episodes_of
+from chaosctl.reports.timeline.by_fault import FaultTimeline, fault_timeline_of
 from chaosctl.reports.timeline.facts import Fact, facts_of
 from chaosctl.reports.timeline.outline import Outline, outline_of
 from chaosctl.reports.wording.commands import rerun_command, run_argument
@@ -136,8 +136,8 @@ class Summary:
         return facts_of(self.run)
 
     @cached_property
-    def episodes(self) -> Episodes | None:
-        return episodes_of(self.run)
+    def fault_timeline(self) -> FaultTimeline | None:
+        return fault_timeline_of(self.run)
 
     @cached_property
     def diagram(self) -> Diagram | None:

@@ -38,7 +38,7 @@ from chaosctl.reports.terminal.parts import (
     verdict_style,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
-from chaosctl.reports.timeline.episodes import Episodes
+from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.formatting import time_text
@@ -94,9 +94,9 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
     parts = [*opening(summary, symbols, width)]
     if summary.description:
         parts += ["", paragraph_of(summary.description, width)]
-    if summary.episodes:
-        parts += _episode_parts(run, summary.episodes, width, show_all=show_all)
-    if show_all or not summary.episodes:
+    if summary.fault_timeline:
+        parts += _fault_timeline_parts(run, summary.fault_timeline, width, show_all=show_all)
+    if show_all or not summary.fault_timeline:
         parts.append(facts_table(fact_rows(run, summary.facts, len(summary.facts) if show_all else MAX_FACTS), width))
     parts += ["", *(paragraph_of(line, width) for line in (*summary.remarks, *summary.limits))]
     return Group(
@@ -104,12 +104,14 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
     )
 
 
-def _episode_parts(run: StoredRun, episodes: Episodes, width: int, *, show_all: bool) -> list[RenderableType]:
+def _fault_timeline_parts(
+    run: StoredRun, fault_timeline: FaultTimeline, width: int, *, show_all: bool
+) -> list[RenderableType]:
     """Lay out a row for each fault, and the details of the one that matters, unless all facts follow anyway."""
-    parts: list[RenderableType] = ["", steps_table(episodes.table(run.recording))]
-    for episode in () if show_all else episodes.opened:
-        rows = [(time_text(detail.time_ns), detail.text) for detail in episode.details]
-        parts += ["", paragraph_of(f"In {episode.row.fault} and after it:", width), facts_table(rows, width)]
+    parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording))]
+    for entry in () if show_all else fault_timeline.opened:
+        rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
+        parts += ["", paragraph_of(f"In {entry.row.fault} and after it:", width), facts_table(rows, width)]
     return parts
 
 

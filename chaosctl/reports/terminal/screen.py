@@ -79,8 +79,8 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     if diagram and isinstance(last := diagram.steps[-1], Note) and last.kind == "violation":
         steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
         return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
-    if (episodes := summary.episodes) and len(episodes.shown) > MIN_TIMELINE_ROWS:
-        return Group("", parts.steps_table(episodes.table(summary.run.recording, limit)), "")
+    if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:
+        return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit)), "")
 
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
     facts = [fact for fact in summary.facts if not fact.is_detail or (fact.kind == "leads" and fact.time_ns > since_ns)]

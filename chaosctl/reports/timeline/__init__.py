@@ -1,1 +1,1 @@
-"""What happened in a run: its `facts`, which a pattern tells as an `outline`, and a service as `episodes`."""
+"""What happened in a run: its `facts`, which a pattern tells as an `outline`, and a service `by_fault`."""

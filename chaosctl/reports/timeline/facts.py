@@ -61,7 +61,7 @@ class Fact(NamedTuple):
     event: str = ""
     """The name of the event that it reports, which a key step may tell instead."""
     is_summed_up: bool = False
-    """Whether the counts of a fault's `Episode` tell the same, and more clearly."""
+    """Whether the counts of a fault's `FaultSummary` tell the same, and more clearly."""
 
 
 def facts_of(run: StoredRun) -> list[Fact]:

@@ -1,9 +1,9 @@
-"""The timeline of a service, with one *episode* for each step of its plan, or for each fault if they are timed.
+"""The timeline of a service, with one entry for each step of its plan, or for each fault if they are timed.
 
     5  isolate-n1   9.1 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.3 s
 
 A default plan has 20 faults, and so about a hundred facts (facts.py), in which a reader cannot find the one fault that
-matters. An episode sums up its fault, and keeps the facts and the evidence of that time as details.
+matters. An entry sums up its fault, and keeps the facts and the evidence of that time as details.
 All text is printable, but not yet escaped for HTML or Markdown.
 """
 
@@ -44,18 +44,18 @@ from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
-MAX_EPISODES = 100
+MAX_ENTRIES = 100
 """A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
 
 MIN_FOLDED = 6
-"""Fewer episodes take too little room to be worth a click."""
+"""Fewer entries take too little room to be worth a click."""
 
 MAX_DETAILS = 40
-"""Facts of one episode."""
+"""Facts of one entry."""
 
 
 class Detail(NamedTuple):
-    """A line of an episode."""
+    """A line of an entry."""
 
     time_ns: int
     text: str
@@ -64,7 +64,7 @@ class Detail(NamedTuple):
 
 
 @dataclass(eq=False)
-class Episode:
+class FaultSummary:
     """One fault or a pair, and all that happened until the next."""
 
     number: int
@@ -109,37 +109,37 @@ class Episode:
         return [(printable(home), results_text(calls)) for home, calls in sorted(by_home.items())]
 
 
-class Episodes(NamedTuple):
-    """The episodes of a run, and the details that belong to none."""
+class FaultTimeline(NamedTuple):
+    """The entries of a run, and the details that belong to none."""
 
     before: list[Detail]
-    shown: list[Episode]
+    shown: list[FaultSummary]
     left_out: int
     after: list[Detail]
     """From the time after `duration`, when chaosctl reads what the system has kept."""
 
     @property
-    def opened(self) -> list[Episode]:
+    def opened(self) -> list[FaultSummary]:
         """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
-        first_loss = next((episode for episode in self.shown if episode.lost_count), None)
+        first_loss = next((entry for entry in self.shown if entry.lost_count), None)
         return [each for each in self.shown if each.is_blamed or each is first_loss or len(self.shown) == 1]
 
     @property
-    def folded(self) -> list[Episode]:
+    def folded(self) -> list[FaultSummary]:
         """The first ones, if so many come before those that matter that a page would hide these below its fold."""
         count = self.shown.index(self.opened[0]) - 1 if self.opened else 0
         return self.shown[:count] if count >= MIN_FOLDED else []
 
     def times_ns(self) -> list[int]:
-        """Return the times of all details, those of the opened episodes first."""
-        details = [detail for episode in [*self.opened, *self.shown] for detail in episode.details]
+        """Return the times of all details, those of the opened entries first."""
+        details = [detail for entry in [*self.opened, *self.shown] for detail in entry.details]
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
-    def table(self, recording: Recording, limit: int = MAX_EPISODES + 1) -> list[StepRow]:
-        """Return headings, and a row for each episode, or for the worst ones if there are more than `limit`."""
+    def table(self, recording: Recording, limit: int = MAX_ENTRIES + 1) -> list[StepRow]:
+        """Return headings, and a row for each entry, or for the worst ones if there are more than `limit`."""
         outages, takeovers = outages_of(recording), {each.fault.row.occurrence for each in leader_failures(recording)}
 
-        def badness(each: Episode) -> tuple[bool, bool, int, bool, float]:
+        def badness(each: FaultSummary) -> tuple[bool, bool, int, bool, float]:
             gaps = outages.of_faults(each.faults)
             down_s = max((gap.seconds for gap in gaps), default=0)
             is_takeover = each.faults[-1].row.occurrence in takeovers
@@ -151,7 +151,7 @@ class Episodes(NamedTuple):
         return [step_headings(recording), *rows, *([StepRow(f"... {more} more", "", "", "")] if more else [])]
 
 
-def episodes_of(run: StoredRun) -> Episodes | None:
+def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     """Return the timeline of a stepwise run or of a service. None for any other run, and for one without faults."""
     recording, info = run.recording, run.recording.info
     phases = Phases.of(recording)
@@ -159,11 +159,11 @@ def episodes_of(run: StoredRun) -> Episodes | None:
         return None
     blamed = {fault.row.occurrence for fault in blamed_faults(run)}
     ineffective = ineffective_faults(recording)
-    episodes = []
+    entries = []
     groups = _groups(recording)
     for number, (faults, until_ns, step) in enumerate(groups, 1):
         is_blamed = any(fault.row.occurrence in blamed for fault in faults)
-        if number <= MAX_EPISODES or is_blamed:
+        if number <= MAX_ENTRIES or is_blamed:
             start_ns = faults[0].start_ns
             gave_up = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
             row = step_row(recording, step) if step else _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
@@ -171,7 +171,7 @@ def episodes_of(run: StoredRun) -> Episodes | None:
                 row = row._replace(recovery="not tried: no effect")
             calls = calls_between(recording, start_ns, until_ns)
             is_bad = not has_recovered(recording, step) if step else gave_up
-            episodes.append(Episode(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
+            entries.append(FaultSummary(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
 
     # Place 0 is the time before the first fault, and the last place is the time after the run.
     starts_ns = [group.faults[0].start_ns for group in groups]
@@ -193,13 +193,13 @@ def episodes_of(run: StoredRun) -> Episodes | None:
     for lines in details.values():
         lines.sort(key=lambda detail: detail.time_ns)
 
-    for episode in episodes:
-        episode.details, episode.lost_count = details[episode.number], len(lost_ns[episode.number])
-    return Episodes(details[0], episodes, len(groups) - len(episodes), details[len(starts_ns)])
+    for entry in entries:
+        entry.details, entry.lost_count = details[entry.number], len(lost_ns[entry.number])
+    return FaultTimeline(details[0], entries, len(groups) - len(entries), details[len(starts_ns)])
 
 
 class _Group(NamedTuple):
-    """The faults of an episode, and until when its operations count. It has a `step` only if that has ended."""
+    """The faults of an entry, and until when its operations count. It has a `step` only if that has ended."""
 
     faults: Sequence[FaultPeriod]
     until_ns: int

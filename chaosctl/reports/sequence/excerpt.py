@@ -1,4 +1,4 @@
-"""Chooses the *scene*: the part of a run on nodes that its sequence diagram shows.
+"""Chooses the *excerpt*: the part of a run on nodes that its sequence diagram shows.
 
 1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
    fault and the recovery.
@@ -38,7 +38,7 @@ from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS
 
-# A scene shows only this many of each.
+# An excerpt shows only this many of each.
 MAX_FINDINGS = 4
 MAX_FAULTS = 5
 
@@ -57,7 +57,7 @@ MAX_CANDIDATES = 20
 """An operation to follow is the most telling among so many."""
 
 MARGIN_NS = 500 * NS_PER_MS
-"""How long before a scene the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
+"""How long before an excerpt the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
 
 MAX_PRELUDE_NS = 3000 * NS_PER_MS
 """A fault that is even longer before a failure gets its own rows, but the logs in between are not read."""
@@ -78,7 +78,7 @@ class Cited:
 
 
 @dataclass(frozen=True)
-class Scene:
+class Excerpt:
     """The part of a run that a diagram shows. `entries` and `threads` are empty until the logs are read."""
 
     start_ns: int
@@ -89,7 +89,7 @@ class Scene:
     """The operations to follow, by the index of their invocation. The most important comes first."""
     evidence: Cited = Cited()
     entries: Sequence[Entry] = ()
-    """All that the logs have in and around the scene."""
+    """All that the logs have in and around the excerpt."""
     threads: frozenset[int] = frozenset()
     """The threads whose messages and events are shown."""
     shown_events: frozenset[str] = frozenset()
@@ -97,7 +97,7 @@ class Scene:
     leader_events: frozenset[str] = frozenset()
     """Those of them that begin or end a term."""
     milestones: Sequence[Milestone] = ()
-    """They are shown wherever they lie. The scene of a failure has none: its rows are for the evidence."""
+    """They are shown wherever they lie. The excerpt of a failure has none: its rows are for the evidence."""
     shows_each_fault: bool = False
     """Whether even a fault of single messages gets a row of its own."""
     has_background: bool = True
@@ -121,7 +121,7 @@ class Scene:
 
         Heartbeats, and what all nodes tell all others, would take most rows. They are shown only as causes or evidence.
         """
-        wanted: list[Action] = [*self.cited, *self.aimed_at, *self.reunion, *self.milestone_events]
+        wanted: list[Action] = [*self.cited, *self.fault_targets, *self.events_after_healing, *self.milestone_events]
         messages = [message for message in self.messages if not message.is_periodic and self._includes(message)]
         wanted += [message for message in messages if not _is_all_to_all(message)]
         events = [event for event in self.events if event.row.event in self.shown_events]
@@ -148,12 +148,12 @@ class Scene:
         return [event for event in self.events if event.row.id in ids]
 
     @cached_property
-    def aimed_at(self) -> list[Action]:
+    def fault_targets(self) -> list[Action]:
         """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
-        return [action for fault in self.faults if (action := next(self._aims_of(fault), None))]
+        return [action for fault in self.faults if (action := next(self._target_of(fault), None))]
 
     @cached_property
-    def reunion(self) -> list[Emitted]:
+    def events_after_healing(self) -> list[Emitted]:
         """For each side of a healed partition: an early event that the other side caused without being asked.
 
         It is the one most like those of the followed operations. None is needed if these go on, or a leader changes.
@@ -184,7 +184,7 @@ class Scene:
     def _tells_of_a_leader(self, event: Emitted) -> bool:
         return event.row.event in self.leader_events or "leader" in event.row.fields
 
-    def _aims_of(self, fault: FaultPeriod) -> Iterator[Action]:
+    def _target_of(self, fault: FaultPeriod) -> Iterator[Action]:
         row = fault.row
         if row.fault.single_messages():
             yield from (message for message in self.messages if row.occurrence in message.faults)
@@ -205,63 +205,65 @@ class Scene:
         return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
 
 
-def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
-    """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
-    scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
-    scene = replace(scene, milestones=() if failed else milestones_of(recording))
+def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
+    """Return the excerpt of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
+    excerpt = excerpt_of_failure(recording, failed) if failed else _excerpt_of_first_fault(recording)
+    excerpt = replace(excerpt, milestones=() if failed else milestones_of(recording))
     if failed:
-        scene = _with_earlier_faults(scene, _related_faults(recording, scene))
+        excerpt = _with_earlier_faults(excerpt, _related_faults(recording, excerpt))
     workload = workload_calls(recording)
     # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
     if is_scripted(recording) and not (failed and len(recorded_steps(recording)) > MAX_STEPS_OF_SMALL_PLAN):
-        scene = replace(scene, start_ns=0, calls=scene.calls | _by_index(_without_crowds(workload)))
-    early = [] if failed or is_scripted(recording) else _early_calls(recording, scene)
-    scene = _with_named_calls(_with_logs(recording, scene, early), calls_of(recording))
+        excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_without_crowds(workload)))
+    early = [] if failed or is_scripted(recording) else _early_calls(recording, excerpt)
+    excerpt = _with_named_calls(_with_logs(recording, excerpt, early), calls_of(recording))
 
-    victim = _first_thread(scene.aimed_at) if scene.faults else _thread_with_a_loss(scene, workload)
-    threads = [*scene.threads, *_evidence_threads(scene), *([] if victim is None else [victim])]
+    victim = _first_thread(excerpt.fault_targets) if excerpt.faults else _thread_with_a_loss(excerpt, workload)
+    threads = [*excerpt.threads, *_evidence_threads(excerpt), *([] if victim is None else [victim])]
     # A second operation adds nothing if the victim reaches the same milestone.
-    reached = {event.name for event in scene.events if victim is not None and event.thread == victim}
-    threads += [each.thread for each in scene.milestone_events if each.thread is not None and each.name not in reached]
-    chosen = [*scene.calls.values(), *(call for call in workload if call.invoked.index in threads)]
+    reached = {event.name for event in excerpt.events if victim is not None and event.thread == victim}
+    threads += [
+        each.thread for each in excerpt.milestone_events if each.thread is not None and each.name not in reached
+    ]
+    chosen = [*excerpt.calls.values(), *(call for call in workload if call.invoked.index in threads)]
     if not is_scripted(recording):
-        chosen += _telling_calls(recording, scene, early, victim)
-        chosen += [] if failed else _rival(scene, _by_index(chosen), _by_index(workload))
+        chosen += _telling_calls(recording, excerpt, early, victim)
+        chosen += [] if failed else _rival(excerpt, _by_index(chosen), _by_index(workload))
     calls = _by_index(chosen)
 
     # How a node answered a final read does not explain what it answered.
     threads += [index for index, call in calls.items() if not call.invoked.final]
-    end_ns = scene.end_ns if failed or scene.faults else max((call.ended_ns for call in chosen), default=MARGIN_NS)
-    return replace(scene, end_ns=end_ns, calls=calls, threads=frozenset(threads))
+    end_ns = excerpt.end_ns if failed or excerpt.faults else max((call.ended_ns for call in chosen), default=MARGIN_NS)
+    return replace(excerpt, end_ns=end_ns, calls=calls, threads=frozenset(threads))
 
 
-def scene_of_operations(recording: Recording, missed: CheckResult) -> Scene:
-    """Return the scene of a missed threshold: one operation that missed it, with its causes and its fault.
+def excerpt_of_operations(recording: Recording, missed: CheckResult) -> Excerpt:
+    """Return the excerpt of a missed threshold: one operation that missed it, with its causes and its fault.
 
     It has no background, because an election that merely happened at the same time would seem to be the cause.
     """
     cited = [finding for finding in missed.evidence if finding.operations]
-    scene = scene_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
-    scene = _with_logs(recording, scene, early=())
-    return replace(scene, threads=frozenset(scene.calls), has_background=False)
+    excerpt = excerpt_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
+    excerpt = _with_logs(recording, excerpt, early=())
+    return replace(excerpt, threads=frozenset(excerpt.calls), has_background=False)
 
 
-def _with_logs(recording: Recording, scene: Scene, early: Sequence[Call]) -> Scene:
-    """Return the scene with the log entries around its time span, operations, evidence, milestones and early calls."""
-    calls = scene.calls.values()
-    first_ns = min([scene.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
-    last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.evidence.last_ns, *(call.ended_ns for call in calls)])
+def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) -> Excerpt:
+    """Return the excerpt with the log entries around its time span, operations, evidence, milestones and early calls."""
+    calls = excerpt.calls.values()
+    first_ns = min([excerpt.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
+    last_ns = max([excerpt.end_ns + 2 * MARGIN_NS, excerpt.evidence.last_ns, *(call.ended_ns for call in calls)])
     spans = [(first_ns, last_ns)]
     spans += [
-        (at_ns, at_ns + 1) for fault in scene.faults for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns
+        (at_ns, at_ns + 1) for fault in excerpt.faults for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns
     ]
-    spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in scene.milestones]
+    spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in excerpt.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5))
     info = recording.info
     leader_events = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
     return replace(
-        scene,
+        excerpt,
         entries=[entry for span in merge_spans(spans) for entry in entries_between(recording, *span)],
         shown_events=leader_events.union(info.event_captions, info.milestones, [VARIABLES_CHANGED]),
         leader_events=leader_events,
@@ -282,7 +284,7 @@ def _values(event: Emitted) -> set[str]:
 
 
 def is_scripted(recording: Recording) -> bool:
-    """Return whether a run has so few operations that its scene begins at time 0."""
+    """Return whether a run has so few operations that its excerpt begins at time 0."""
     return len(workload_calls(recording)) <= MAX_SCRIPTED_CALLS
 
 
@@ -293,20 +295,20 @@ def _by_index(calls: Iterable[Call]) -> dict[int, Call]:
 # 1. The time span, with its faults and evidence.
 
 
-def _scene_of_first_fault(recording: Recording) -> Scene:
+def _excerpt_of_first_fault(recording: Recording) -> Excerpt:
     phases = Phases.of(recording)
     # An instant command at time 0 only sets the stage.
     faults = [fault for fault in phases.faults if fault.end_ns > 0] or list(phases.faults)
     faults = faults[: MAX_FAULTS if is_scripted(recording) else 1]
     if not faults:
-        return Scene(0, MARGIN_NS, faults)
+        return Excerpt(0, MARGIN_NS, faults)
 
     end_ns = max(fault.end_ns for fault in faults)
     before_later_faults_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns]
-    return Scene(faults[0].start_ns, min([end_ns + MARGIN_NS, *before_later_faults_ns[:1]]), faults)
+    return Excerpt(faults[0].start_ns, min([end_ns + MARGIN_NS, *before_later_faults_ns[:1]]), faults)
 
 
-def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
+def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     """Return the faults to blame and the evidence to draw, without reading the log of messages."""
     phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
@@ -319,7 +321,7 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
     faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
 
     ends_ns = [fault.end_ns + MARGIN_NS for fault in faults if is_seen_at_the_end]
-    # A fault that is active from time 0 is a condition of the whole run, and does not begin the scene.
+    # A fault that is active from time 0 is a condition of the whole run, and does not begin the excerpt.
     starts_ns = [fault.start_ns for fault in faults if fault.start_ns > 0]
     findings = check.evidence[:MAX_FINDINGS]
     evidence = Cited(
@@ -329,26 +331,26 @@ def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
         last_ns=max(times_ns, default=0),
     )
     start_ns = min(starts_ns, default=0) if faults else first_ns
-    return Scene(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
+    return Excerpt(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
 
 
-def _related_faults(recording: Recording, scene: Scene) -> Sequence[FaultPeriod]:
+def _related_faults(recording: Recording, excerpt: Excerpt) -> Sequence[FaultPeriod]:
     """Return the faults that may have had a part in a failure. In a long plan, the system recovered between steps."""
     steps = recorded_steps(recording)
     if len(steps) <= MAX_STEPS_OF_SMALL_PLAN:
         return Phases.of(recording).faults
-    return [fault for step in steps if any(each in scene.faults for each in step.faults) for fault in step.faults]
+    return [fault for step in steps if any(each in excerpt.faults for each in step.faults) for fault in step.faults]
 
 
-def _with_earlier_faults(scene: Scene, faults: Sequence[FaultPeriod]) -> Scene:
-    """Return the scene of a failure with all faults that precede its end, if the run has few."""
+def _with_earlier_faults(excerpt: Excerpt, faults: Sequence[FaultPeriod]) -> Excerpt:
+    """Return the excerpt of a failure with all faults that precede its end, if the run has few."""
     if len(faults) > MAX_FAULTS_OF_SMALL_RUN:
-        return scene
-    end_ns = max(scene.end_ns, scene.evidence.last_ns)
-    added = [fault for fault in faults if fault.start_ns <= end_ns and fault not in scene.faults]
-    near_ns = [fault.start_ns for fault in added if fault.start_ns >= scene.end_ns - MAX_PRELUDE_NS]
-    start_ns = min([scene.start_ns, *near_ns])
-    return replace(scene, start_ns=start_ns, faults=[*scene.faults, *added], shows_each_fault=True)
+        return excerpt
+    end_ns = max(excerpt.end_ns, excerpt.evidence.last_ns)
+    added = [fault for fault in faults if fault.start_ns <= end_ns and fault not in excerpt.faults]
+    near_ns = [fault.start_ns for fault in added if fault.start_ns >= excerpt.end_ns - MAX_PRELUDE_NS]
+    start_ns = min([excerpt.start_ns, *near_ns])
+    return replace(excerpt, start_ns=start_ns, faults=[*excerpt.faults, *added], shows_each_fault=True)
 
 
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
@@ -397,12 +399,12 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
 # 2. The operations to follow.
 
 
-def _with_named_calls(scene: Scene, calls: Sequence[Call]) -> Scene:
-    """Return the scene with the operations whose commands its cited events name, as further evidence."""
-    threads = {thread_of_command(event, scene.messages) for event in scene.cited if isinstance(event, Emitted)}
+def _with_named_calls(excerpt: Excerpt, calls: Sequence[Call]) -> Excerpt:
+    """Return the excerpt with the operations whose commands its cited events name, as further evidence."""
+    threads = {thread_of_command(event, excerpt.messages) for event in excerpt.cited if isinstance(event, Emitted)}
     named = _by_index(call for call in calls if call.invoked.index in threads)
-    evidence = replace(scene.evidence, calls=scene.evidence.calls.union(named))
-    return replace(scene, calls=named | scene.calls, evidence=evidence, threads=frozenset(named))
+    evidence = replace(excerpt.evidence, calls=excerpt.evidence.calls.union(named))
+    return replace(excerpt, calls=named | excerpt.calls, evidence=evidence, threads=frozenset(named))
 
 
 def _without_crowds(calls: Sequence[Call]) -> list[Call]:
@@ -415,9 +417,9 @@ def _without_crowds(calls: Sequence[Call]) -> list[Call]:
     return kept
 
 
-def _rival(scene: Scene, calls: dict[int, Call], workload: dict[int, Call]) -> list[Call]:
+def _rival(excerpt: Excerpt, calls: dict[int, Call], workload: dict[int, Call]) -> list[Call]:
     """Return the first operation that raced with one of these and names its ballot."""
-    for message in scene.messages:
+    for message in excerpt.messages:
         outrun = workload.get(message.thread) if message.thread is not None else None
         winners = [call for source in message.sources for index, call in calls.items() if index == source.thread]
         if outrun and any(call != outrun and outrun.invoked.time < call.ended_ns for call in winners):
@@ -425,17 +427,17 @@ def _rival(scene: Scene, calls: dict[int, Call], workload: dict[int, Call]) -> l
     return []
 
 
-def _early_calls(recording: Recording, scene: Scene) -> list[Call]:
-    """Return the first operations that were served under the leader that the scene begins with, in order of answer."""
-    since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < scene.start_ns), default=0)
+def _early_calls(recording: Recording, excerpt: Excerpt) -> list[Call]:
+    """Return the first operations that were served under the leader that the excerpt begins with, in order of answer."""
+    since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < excerpt.start_ns), default=0)
     served = [call for call in workload_calls(recording) if call.is_answered and call.invoked.time >= since_ns]
     return sorted(served, key=lambda call: call.ended_ns)[:MAX_CANDIDATES]
 
 
-def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], victim: Thread) -> list[Call]:
+def _telling_calls(recording: Recording, excerpt: Excerpt, early: Sequence[Call], victim: Thread) -> list[Call]:
     """Return the operations to follow besides the evidence and the victim, the most important first."""
-    requests, hit = _requests_by_thread(recording, scene)
-    eventful = {event.thread for event in scene.events if event.row.event in scene.shown_events}
+    requests, hit = _requests_by_thread(recording, excerpt)
+    eventful = {event.thread for event in excerpt.events if event.row.event in excerpt.shown_events}
 
     def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
         def worth(call: Call) -> tuple[bool, bool, int, bool, bool]:
@@ -452,22 +454,24 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
         return [max(calls[:MAX_CANDIDATES], key=worth)] if calls else []
 
     during = [
-        call for call in workload_calls(recording) if scene.start_ns <= call.ended_ns and call.due_ns <= scene.end_ns
+        call
+        for call in workload_calls(recording)
+        if excerpt.start_ns <= call.ended_ns and call.due_ns <= excerpt.end_ns
     ]
-    takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
-    says_enough = victim is not None or scene.evidence.calls or scene.evidence.events
+    takeover = next((term for term in terms_of(recording) if excerpt.start_ns < term.start_ns <= excerpt.end_ns), None)
+    says_enough = victim is not None or excerpt.evidence.calls or excerpt.evidence.events
     served, unserved = [], []
-    is_explained = victim is not None and scene.evidence.last_ns
-    if scene.faults and not is_explained and (takeover or not says_enough):
-        since_ns = takeover.start_ns if takeover else scene.start_ns
+    is_explained = victim is not None and excerpt.evidence.last_ns
+    if excerpt.faults and not is_explained and (takeover or not says_enough):
+        since_ns = takeover.start_ns if takeover else excerpt.start_ns
         successes = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
         at_new_leader = [call for call in successes[:MAX_CANDIDATES] if takeover and call.node == takeover.node]
         served = most_telling(at_new_leader or successes, hit)
-        if victim is None and not scene.evidence.last_ns:
-            since_ns = scene.start_ns - MAX_OVERDUE_NS
+        if victim is None and not excerpt.evidence.last_ns:
+            since_ns = excerpt.start_ns - MAX_OVERDUE_NS
             unserved = [call for call in during if not call.is_in_time and call.due_ns > since_ns]
             if served and not unserved and not takeover:
-                served += most_telling(_conflicting(served[0], successes, scene.faults[0]), hit)
+                served += most_telling(_conflicting(served[0], successes, excerpt.faults[0]), hit)
 
     # An exchange that few operations cause is no routine. Its first run settles something, as a ballot of Paxos does.
     counts = Counter(name for call in early for name in requests[call.invoked.index])
@@ -475,7 +479,7 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     if victim is None:
         shown &= set().union(*(requests[call.invoked.index] for call in served))
     normal = most_telling([call for call in early if call.outcome == "ok"] or early, set())
-    is_needed = any(requests[call.invoked.index] - shown for call in normal) or not (scene.faults or says_enough)
+    is_needed = any(requests[call.invoked.index] - shown for call in normal) or not (excerpt.faults or says_enough)
     if not is_needed:
         return [*served, *unserved[:1]]
     if takeover:  # Beside an election and two operations, only a short one has room.
@@ -483,11 +487,11 @@ def _telling_calls(recording: Recording, scene: Scene, early: Sequence[Call], vi
     return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
 
 
-def _requests_by_thread(recording: Recording, scene: Scene) -> tuple[defaultdict[Thread, set[str]], set[Thread]]:
+def _requests_by_thread(recording: Recording, excerpt: Excerpt) -> tuple[defaultdict[Thread, set[str]], set[Thread]]:
     """Return the types that nodes sent each other for each thread, and the threads that a fault or a loss hit."""
     requests: defaultdict[Thread, set[str]] = defaultdict(set)
     hit: set[Thread] = set()
-    for message in _requests_between_nodes(recording, scene):
+    for message in _requests_between_nodes(recording, excerpt):
         requests[message.thread].add(message.row.type)
         hit.update([message.thread] if message.faults or message.lost_because else [])
     return requests, hit
@@ -505,24 +509,24 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
     return [call for call in beyond if target(call) == target(first)]
 
 
-def _requests_between_nodes(recording: Recording, scene: Scene) -> list[Sent]:
+def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[Sent]:
     """Return the messages that are no answers, and that make their operation worth following."""
     nodes = set(recording.info.nodes)
-    return [each for each in scene.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
+    return [each for each in excerpt.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
 
 
 def _first_thread(actions: Iterable[Action]) -> Thread:
     return next((action.thread for action in actions if action.thread is not None), None)
 
 
-def _thread_with_a_loss(scene: Scene, calls: Sequence[Call]) -> Thread:
+def _thread_with_a_loss(excerpt: Excerpt, calls: Sequence[Call]) -> Thread:
     """Return the first operation that succeeded although the network lost one of its messages, if there is one."""
     successes = {call.invoked.index for call in calls if call.outcome == "ok"}
-    threads = (message.thread for message in scene.messages if message.lost_because == "loss")
+    threads = (message.thread for message in excerpt.messages if message.lost_because == "loss")
     return next((thread for thread in threads if thread in successes), None)
 
 
-def _evidence_threads(scene: Scene) -> list[int]:
+def _evidence_threads(excerpt: Excerpt) -> list[int]:
     """Return the first two threads that caused an event of the evidence."""
-    events = [event for event in scene.events if event.row.id in scene.evidence.events]
+    events = [event for event in excerpt.events if event.row.id in excerpt.evidence.events]
     return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.timeline.episodes import MAX_EPISODES, episodes_of
+from chaosctl.reports.timeline.by_fault import MAX_ENTRIES, fault_timeline_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 from tests.waiting import wait_until
@@ -99,7 +99,7 @@ def test_step_without_recovery_is_blamed_and_its_diagram_has_the_programs_error(
     times = {"since_ns": 6500 * MS, "until_ns": 6900 * MS}
     builder.event(6900, "", "not_recovered", "runner", timeout_ns=1, unserved=unserved, **times)
     run = store(builder, failure("progress", overdue=times | {"waits_for": []}))
-    assert [episode.number for episode in episodes_of(run).shown if episode.is_blamed] == [5]
+    assert [entry.number for entry in fault_timeline_of(run).shown if entry.is_blamed] == [5]
     assert "read: status 500" in drawn(run)
 
 
@@ -109,7 +109,7 @@ def test_lost_write_is_drawn_and_counted_in_its_step_although_the_check_cites_so
     for node in ("n1", "n2", "n3"):
         builder.call(9000, 5, node=node, value=[0, 1], final=True)
     run = store(builder, failure("linearizable", evidence=[{"text": "", "operations": [0], "time_ns": 105 * MS}]))
-    assert [episode.lost_count for episode in episodes_of(run).shown] == [0, 1]
+    assert [entry.lost_count for entry in fault_timeline_of(run).shown] == [0, 1]
     texts = drawn(run)
     assert texts[texts.index("write key 0: 2") + 1] == "ok (this write is later lost)"
     assert texts[-2] == "ok: value 1"
@@ -119,7 +119,7 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     builder = RunBuilder(**SERVICE).fault(1000, 2000, targets=["n1"]).fault(4000, 5000, "pause", targets=["n1"])
     for at_ms in range(0, 6000, 100):
         builder.call(at_ms, 5, "fail:crash" if 1000 <= at_ms <= 2500 else "ok", value=[0, None])
-    assert [episode.row[2:] for episode in episodes_of(store(builder, PASS)).shown] == [
+    assert [entry.row[2:] for entry in fault_timeline_of(store(builder, PASS)).shown] == [
         ("down 1.60 s; 14 ok, 16 failed", "14 of 20 served"),
         ("20 ok", "10 of 10 served"),
     ]
@@ -129,9 +129,11 @@ def test_blamed_fault_is_kept_among_too_many(store):
     builder = RunBuilder(**SERVICE)
     for number in range(150):
         builder.fault(50 * number, 50 * number + 10, "pause", targets=["n1"])
-    episodes = episodes_of(store(builder, failure("linearizable", evidence=[{"text": "", "faults": [140]}])))
-    assert [episode.number for episode in episodes.opened] == [141]
-    assert (len(episodes.shown), episodes.left_out) == (MAX_EPISODES + 1, 49)
+    fault_timeline = fault_timeline_of(
+        store(builder, failure("linearizable", evidence=[{"text": "", "faults": [140]}]))
+    )
+    assert [entry.number for entry in fault_timeline.opened] == [141]
+    assert (len(fault_timeline.shown), fault_timeline.left_out) == (MAX_ENTRIES + 1, 49)
 
 
 @pytest.mark.thorough
