@@ -54,35 +54,21 @@ class Arrows:
         rank = Rank.ESSENTIAL if is_evidence else Rank.TURN
         client = self._client_at(call.invoked.node)
         if row.type == "invoke":
-            request = self._requests.get(thread)
-            return Arrow(
+            arrow = Arrow(
                 time_ns=row.time,
                 senders=(client,),
                 receivers=(call.node,),
                 label=sent_words(call),
-                arrived_ns=(request.delivered_ns or 0) if request else 0,
-                lost=frozenset([call.node] if request and request.lost_because else []),
                 is_of_request=True,
                 rank=rank,
                 operation=thread,
             )
-        words = answer_words(call)
-        if self._info.has_real_programs and row.error and row.error[1:] and call.outcome != "ok":
-            # Our code for the error of a real program says little. For any status 500, it is "crash".
-            words = printable(f"{call.invoked.f}: {shorten(str(row.error[1]), MAX_ERROR_CHARS, placeholder='...')}")
-        if any(thread < index < row.index for index in self._excerpt.calls):  # Another request stands in between.
-            words += f" ({request_words(call)})"
-        reply = self._replies.get(thread)
-        if (
-            reply is not None
-            and reply.delivered_ns is not None
-            and reply.delivered_ns <= row.time
-            and reply.row.process not in row.refused_by
-        ):
-            sender = reply.row.process
-        elif row.is_answer:
-            sender = call.node
-        else:
+            request = self._requests.get(thread)
+            return _with_fate_of(request, arrow) if request else arrow
+
+        words = self._completion_words(row, call)
+        sender = self._answering_node(row, call)
+        if sender is None:
             return Note(time_ns=row.time, lifelines=(client,), text=words, rank=rank, operation=thread)
         return Arrow(
             time_ns=row.time,
@@ -124,6 +110,27 @@ class Arrows:
             remark = "duplicate" if is_duplicate else "arrives only now"
             yield _with_remark(replace(arrow, rank=min(arrow.rank, Rank.CLUE)), remark, delivery.time_ns)
 
+    def _completion_words(self, row: Operation, call: Call) -> str:
+        error = row.error or ()  # Our code, and then perhaps the program's own message.
+        if self._info.has_real_programs and call.outcome != "ok" and len(error) > 1:
+            # Our code for the error of a real program says little. For any status 500, it is "crash".
+            message = shorten(str(error[1]), MAX_ERROR_CHARS, placeholder="...")
+            words = printable(f"{call.invoked.f}: {message}")
+        else:
+            words = answer_words(call)
+        has_request_in_between = any(call.invoked.index < index < row.index for index in self._excerpt.calls)
+        if has_request_in_between:
+            words += f" ({request_words(call)})"
+        return words
+
+    def _answering_node(self, row: Operation, call: Call) -> str | None:
+        """Return the node whose answer completed an operation, or None if no answer came."""
+        if reply := self._replies.get(call.invoked.index):
+            has_arrived = reply.delivered_ns is not None and reply.delivered_ns <= row.time
+            if has_arrived and reply.row.process not in row.refused_by:
+                return reply.row.process
+        return call.node if row.is_answer else None
+
     def _client_at(self, node: str) -> str:
         return FAR_CLIENT if node in self._far_side else CLIENT
 
@@ -134,19 +141,18 @@ class Arrows:
 
     def _arrow(self, message: Sent) -> Arrow:
         row = message.row
-        return Arrow(
+        arrow = Arrow(
             time_ns=row.time,
             senders=(row.process,),
             receivers=(row.dest,),
             label=words_for(row.type, message.fields, self._info.message_captions.get(row.type)),
-            arrived_ns=message.delivered_ns or 0,
-            lost=frozenset([row.dest] if message.lost_because else []),
             is_answer=row.in_reply_to is not None,
             is_of_request=_is_new_broadcast(message),
             rank=self._rank(message),
             topic=row.type,
             transaction=work_id(self._info, message.fields),
         )
+        return _with_fate_of(message, arrow)
 
     def _rank(self, message: Sent) -> Rank:
         excerpt = self._excerpt
@@ -173,7 +179,16 @@ def _is_new_broadcast(message: Sent) -> bool:
 
 
 def _is_late(message: Sent) -> bool:
-    return bool(message.faults) and (message.delivered_ns or 0) - message.row.time > MIN_LATE_NS
+    if not message.faults:
+        return False
+    arrived_ns = message.delivered_ns or 0
+    return arrived_ns - message.row.time > MIN_LATE_NS
+
+
+def _with_fate_of(message: Sent, arrow: Arrow) -> Arrow:
+    """Return an arrow that arrives when this message does, or is lost like it."""
+    lost = arrow.receivers if message.lost_because else ()
+    return replace(arrow, arrived_ns=message.delivered_ns or 0, lost=frozenset(lost))
 
 
 def _with_remark(arrow: Arrow, remark: str, time_ns: int) -> Arrow:

@@ -39,22 +39,28 @@ class Counterexample:
         self._info = recording.info
         self._inputs = inputs
         self._calls = {call.invoked.client: call for call in calls_of(recording)}
-        self._cited_events = {each for finding in evidence for each in finding.events}
-        self._cited_messages = {each for finding in evidence for each in finding.messages}
-        self._cited_operations = {each for finding in evidence for each in finding.operations}
+        self._cited_events: set[str] = set()
+        self._cited_messages: set[int] = set()
+        self._cited_operations: set[int] = set()
+        for finding in evidence:
+            self._cited_events.update(finding.events)
+            self._cited_messages.update(finding.messages)
+            self._cited_operations.update(finding.operations)
 
         sent = {row.id: row for row in recording.messages() if row.status == "sent"}
-        arrivals = [row for row in recording.messages() if row.status == "delivered" and row.id in sent]
-        self._arrivals = {(row.time, sent[row.id].src): sent[row.id] for row in arrivals}
+        self._arrivals: dict[tuple[int, str], MessageRow] = {}  # Each message by its time of arrival and its sender.
+        for row in recording.messages():
+            if row.status == "delivered" and row.id in sent:
+                message = sent[row.id]
+                self._arrivals[row.time, message.src] = message
 
     def steps(self) -> list[Step]:
         """Return all steps in order. Each input has an instant of its own, which its effects share."""
         inputs = [self._of_input(each, is_duplicate=again) for each, again in with_duplicates_marked(self._inputs)]
-        endings = [
-            Note(time_ns=each.time_ns, lifelines=(each.node,), text=words)
-            for each in self._inputs
-            if (words := ending_words(each))
-        ]
+        endings = []
+        for each in self._inputs:
+            if words := ending_words(each):
+                endings.append(Note(time_ns=each.time_ns, lifelines=(each.node,), text=words))
         return sorted([*inputs, *self._effects(), *endings], key=lambda step: step.time_ns)
 
     def _of_input(self, taken: Input, *, is_duplicate: bool) -> Step:
@@ -102,7 +108,8 @@ class Counterexample:
             if row.event == Died.event_name():
                 yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
         elif change_in(row):
-            if (text := event_words(row, info)) and (row.time or is_evidence):  # At time 0, all nodes start.
+            text = event_words(row, info)
+            if text and (row.time != 0 or is_evidence):  # At time 0, all nodes start.
                 yield note(text=text, is_evidence=is_evidence)
         elif is_evidence or kind != "event" or row.event in info.event_captions or row.event in info.milestones:
             text = event_words(row, info)
@@ -110,9 +117,10 @@ class Counterexample:
 
     def _of_answer(self, row: Operation) -> Arrow:
         call = self._calls[row.client]
+        sender = next((each.node for each in self._inputs if each.time_ns == row.time), row.node)
         return Arrow(
             time_ns=row.time,
-            senders=(next((each.node for each in self._inputs if each.time_ns == row.time), row.node),),
+            senders=(sender,),
             receivers=(CLIENT,),
             label=answer_words(call),
             remark=request_words(call) if len(self._calls) > 1 else "",
@@ -151,4 +159,6 @@ def ending_words(taken: Input) -> str:
         return printable(f"gets only as far as {taken.crash_at}{which}")
     if taken.syncs is None:
         return ""
-    return "begins a slow sync" + (f" after {taken.syncs} quick {plural(taken.syncs, 'one')}" if taken.syncs else "")
+    if taken.syncs == 0:
+        return "begins a slow sync"
+    return f"begins a slow sync after {taken.syncs} quick {plural(taken.syncs, 'one')}"

@@ -1,4 +1,4 @@
-"""Chooses the *excerpt*: the part of a run on nodes that its sequence diagram shows.
+"""Chooses the excerpt of a run on nodes that its sequence diagram shows.
 
 1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
    fault and the recovery.
@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
@@ -112,6 +112,11 @@ class Excerpt:
     def events(self) -> list[Emitted]:
         return [entry for entry in self.entries if isinstance(entry, Emitted)]
 
+    @property
+    def partition(self) -> FaultPeriod | None:
+        """The first of its faults that cuts the nodes in two."""
+        return next((fault for fault in self.faults if len(fault.row.groups) == 2), None)
+
     def spans(self, time_ns: int) -> bool:
         return self.has_background and self.start_ns <= time_ns <= self.end_ns
 
@@ -122,18 +127,18 @@ class Excerpt:
         Heartbeats, and what all nodes tell all others, would take most rows. They are shown only as causes or evidence.
         """
         wanted: list[Action] = [*self.cited, *self.fault_targets, *self.events_after_healing, *self.milestone_events]
-        messages = [message for message in self.messages if not message.is_periodic and self._includes(message)]
-        wanted += [message for message in messages if not _is_all_to_all(message)]
-        events = [event for event in self.events if event.row.event in self.shown_events]
-        threads = self.threads.union(action.thread for action in self.cited if action.thread is not None)
-        found = with_causes([*wanted, *filter(self._includes, events)], threads)
-        # News of a leader concerns every operation. So it is shown with its message, whichever operation sent that.
-        news = [event for event in events if self.spans(event.row.time) and self._tells_of_a_leader(event)]
-        bearers = {cause for event in news for cause in event.causes}
-        found.update(news, bearers, (event for event in events if not bearers.isdisjoint(event.causes)))
+        for message in self.messages:
+            if not message.is_periodic and self._includes(message) and not _is_all_to_all(message):
+                wanted.append(message)
+        wanted += filter(self._includes, self._notable_events)
+        found = with_causes(wanted, self.threads.union(_threads_of(self.cited)))
+        found |= self._news_of_leaders()
+
         # An arrow to one node would suggest that the others got nothing.
-        arrived = [action for action in found if isinstance(action, Sent) and action.delivered_ns is not None]
-        alike = {each for message in arrived for each in message.round if each.thread == message.thread}
+        alike: set[Action] = set()
+        for action in found:
+            if isinstance(action, Sent) and action.delivered_ns is not None:
+                alike.update(each for each in action.round if each.thread == action.thread)
         return found | with_causes(alike - found, self.threads)
 
     @cached_property
@@ -144,13 +149,14 @@ class Excerpt:
 
     @cached_property
     def milestone_events(self) -> list[Emitted]:
-        ids = {event_id for milestone in self.milestones for event_id in milestone.events}
+        ids = set().union(*(milestone.events for milestone in self.milestones))
         return [event for event in self.events if event.row.id in ids]
 
     @cached_property
     def fault_targets(self) -> list[Action]:
         """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
-        return [action for fault in self.faults if (action := next(self._target_of(fault), None))]
+        targets = map(self._target_of, self.faults)
+        return [action for action in targets if action is not None]
 
     @cached_property
     def events_after_healing(self) -> list[Emitted]:
@@ -158,22 +164,43 @@ class Excerpt:
 
         It is the one most like those of the followed operations. None is needed if these go on, or a leader changes.
         """
-        partition = next((fault for fault in self.faults if len(fault.row.groups) == 2), None)
-        events = [event for event in self.events if event.row.event in self.shown_events]
-        followed = [event for event in events if event.thread in self.threads]
-        shown = [*followed, *filter(self._tells_of_a_leader, events)]
-        if partition is None or any(partition.end_ns <= event.row.time <= self.end_ns for event in shown):
+        partition = self.partition
+        if partition is None:
             return []
-        values = set().union(*(_values(event) for event in followed))
-        later = [
-            event for event in events if partition.end_ns <= event.row.time <= self.end_ns and event.thread is None
-        ]
+        later = [event for event in self._notable_events if partition.end_ns <= event.row.time <= self.end_ns]
+        if any(event.thread in self.threads or self._tells_of_a_leader(event) for event in later):
+            return []
+
+        followed_values: set[str] = set()
+        for event in self._notable_events:
+            if event.thread in self.threads:
+                followed_values |= _values(event)
+
+        background = [event for event in later if event.thread is None]
         found = []
         for side in partition.row.groups:
-            news = [event for event in later if event.row.node in side and _has_sender_outside(event, side)]
-            if news:
-                found.append(max(news[:MAX_CANDIDATES], key=lambda event: len(values & _values(event))))
+            candidates = [event for event in background if _is_caused_from_outside(event, side)][:MAX_CANDIDATES]
+            if candidates:
+                found.append(max(candidates, key=lambda event: len(followed_values & _values(event))))
         return found
+
+    @cached_property
+    def _notable_events(self) -> list[Emitted]:
+        return [event for event in self.events if event.row.event in self.shown_events]
+
+    def _news_of_leaders(self) -> set[Action]:
+        """Return the events that tell of a leader, with their direct causes and the other events that those caused.
+
+        Such news concerns every operation, so it is shown with its message, whichever operation sent that.
+        """
+        news: set[Action] = set()
+        causes: set[Action] = set()
+        for event in self._notable_events:
+            if self.spans(event.row.time) and self._tells_of_a_leader(event):
+                news.add(event)
+                causes.update(event.causes)
+        effects = {event for event in self._notable_events if not causes.isdisjoint(event.causes)}
+        return news | causes | effects
 
     def _includes(self, action: Action) -> bool:
         """Return whether a message or an event belongs to a followed thread, or to the background of the time span."""
@@ -184,18 +211,21 @@ class Excerpt:
     def _tells_of_a_leader(self, event: Emitted) -> bool:
         return event.row.event in self.leader_events or "leader" in event.row.fields
 
-    def _target_of(self, fault: FaultPeriod) -> Iterator[Action]:
-        row = fault.row
-        if row.fault.single_messages():
-            yield from (message for message in self.messages if row.occurrence in message.faults)
+    def _target_of(self, fault: FaultPeriod) -> Action | None:
+        if fault.row.fault.single_messages():
+            for message in self.messages:
+                if fault.row.occurrence in message.faults:
+                    return message
+
+        def distance_ns(action: Action) -> int:
+            return abs(action.row.time - fault.start_ns)
+
         actions = [entry for entry in self.entries if isinstance(entry, Action)]
-        near = [action for action in actions if abs(action.row.time - fault.start_ns) <= MAX_TRIGGER_NS]
-        for action in sorted(near, key=lambda action: abs(action.row.time - fault.start_ns)):
-            node = action.row.process if isinstance(action, Sent) else action.row.node
-            is_trigger = action.name == "point_reached" or (row.fired_by, row.trigger) == (node, action.name)
-            obeys = isinstance(row.fault, Operator) and node in row.targets and action.row.time >= fault.start_ns
-            if is_trigger or (obeys and isinstance(action, Emitted) and "gid" in action.row.fields):
-                yield action
+        near = [action for action in actions if distance_ns(action) <= MAX_TRIGGER_NS]
+        for action in sorted(near, key=distance_ns):
+            if _is_trigger(action, fault) or _obeys_operator(action, fault):
+                return action
+        return None
 
     @cached_property
     def _names_per_operation(self) -> set[str]:
@@ -207,33 +237,36 @@ class Excerpt:
 
 def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
     """Return the excerpt of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
-    excerpt = excerpt_of_failure(recording, failed) if failed else _excerpt_of_first_fault(recording)
-    excerpt = replace(excerpt, milestones=() if failed else milestones_of(recording))
     if failed:
+        excerpt = excerpt_of_failure(recording, failed)
         excerpt = _with_earlier_faults(excerpt, _related_faults(recording, excerpt))
-    workload = workload_calls(recording)
-    # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
-    if is_scripted(recording) and not (failed and len(recorded_steps(recording)) > MAX_STEPS_OF_SMALL_PLAN):
-        excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_without_crowds(workload)))
-    early = [] if failed or is_scripted(recording) else _early_calls(recording, excerpt)
-    excerpt = _with_named_calls(_with_logs(recording, excerpt, early), calls_of(recording))
+    else:
+        excerpt = replace(_excerpt_of_first_fault(recording), milestones=milestones_of(recording))
 
-    victim = _first_thread(excerpt.fault_targets) if excerpt.faults else _thread_with_a_loss(excerpt, workload)
-    threads = [*excerpt.threads, *_evidence_threads(excerpt), *([] if victim is None else [victim])]
-    # A second operation adds nothing if the victim reaches the same milestone.
-    reached = {event.name for event in excerpt.events if victim is not None and event.thread == victim}
-    threads += [
-        each.thread for each in excerpt.milestone_events if each.thread is not None and each.name not in reached
-    ]
-    chosen = [*excerpt.calls.values(), *(call for call in workload if call.invoked.index in threads)]
+    workload = workload_calls(recording)
+    early: list[Call] = []
+    if is_scripted(recording):
+        # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
+        if not failed or len(recorded_steps(recording)) <= MAX_STEPS_OF_SMALL_PLAN:
+            excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_without_crowds(workload)))
+    elif not failed:
+        early = _early_calls(recording, excerpt)
+    excerpt = _with_logs(recording, excerpt, early)
+    excerpt = _with_named_calls(excerpt, calls_of(recording))
+
+    victim = _victim(excerpt, workload)
+    threads = _required_threads(excerpt, victim)
+    calls = excerpt.calls | _by_index(call for call in workload if call.invoked.index in threads)
     if not is_scripted(recording):
-        chosen += _telling_calls(recording, excerpt, early, victim)
-        chosen += [] if failed else _rival(excerpt, _by_index(chosen), _by_index(workload))
-    calls = _by_index(chosen)
+        calls |= _by_index(_ExampleCalls(recording, excerpt, early, victim).choose())
+        if not failed and (rival := _rival(excerpt, calls, _by_index(workload))):
+            calls[rival.invoked.index] = rival
 
     # How a node answered a final read does not explain what it answered.
-    threads += [index for index, call in calls.items() if not call.invoked.final]
-    end_ns = excerpt.end_ns if failed or excerpt.faults else max((call.ended_ns for call in chosen), default=MARGIN_NS)
+    threads.update(index for index, call in calls.items() if not call.invoked.final)
+    end_ns = excerpt.end_ns
+    if not failed and not excerpt.faults:
+        end_ns = max((call.ended_ns for call in calls.values()), default=MARGIN_NS)
     return replace(excerpt, end_ns=end_ns, calls=calls, threads=frozenset(threads))
 
 
@@ -249,22 +282,25 @@ def excerpt_of_operations(recording: Recording, missed: CheckResult) -> Excerpt:
 
 
 def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) -> Excerpt:
-    """Return the excerpt with the log entries around its time span, operations, evidence, milestones and early calls."""
+    """Return the excerpt with the logs around its time span, operations, evidence, milestones and early calls."""
     calls = excerpt.calls.values()
     first_ns = min([excerpt.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([excerpt.end_ns + 2 * MARGIN_NS, excerpt.evidence.last_ns, *(call.ended_ns for call in calls)])
     spans = [(first_ns, last_ns)]
-    spans += [
-        (at_ns, at_ns + 1) for fault in excerpt.faults for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns
-    ]
+    for fault in excerpt.faults:  # Of a fault that is long past, only its own rows are read.
+        spans += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
     spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in excerpt.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5))
+    entries: list[Entry] = []
+    for span in merge_spans(spans):
+        entries += entries_between(recording, *span)
+
     info = recording.info
     leader_events = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
     return replace(
         excerpt,
-        entries=[entry for span in merge_spans(spans) for entry in entries_between(recording, *span)],
+        entries=entries,
         shown_events=leader_events.union(info.event_captions, info.milestones, [VARIABLES_CHANGED]),
         leader_events=leader_events,
     )
@@ -275,7 +311,24 @@ def _is_all_to_all(message: Sent) -> bool:
     return len(senders) > 1 and senders <= {each.row.dest for each in message.round}
 
 
-def _has_sender_outside(event: Emitted, side: Sequence[str]) -> bool:
+def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
+    if action.name == "point_reached":
+        return True
+    node = action.row.process if isinstance(action, Sent) else action.row.node
+    return node == fault.row.fired_by and action.name == fault.row.trigger
+
+
+def _obeys_operator(action: Action, fault: FaultPeriod) -> bool:
+    """Return whether a node reports on a transaction after it got this command from an operator."""
+    if not isinstance(fault.row.fault, Operator) or not isinstance(action, Emitted):
+        return False
+    return action.row.node in fault.row.targets and action.row.time >= fault.start_ns and "gid" in action.fields
+
+
+def _is_caused_from_outside(event: Emitted, side: Sequence[str]) -> bool:
+    """Return whether an event happened on this side of a partition, because of a message from elsewhere."""
+    if event.row.node not in side:
+        return False
     return any(isinstance(cause, Sent) and cause.row.process not in side for cause in event.causes)
 
 
@@ -313,25 +366,33 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
     times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
-    times_ns += [row.time for call in calls for row in call.rows]
+    for call in calls:
+        times_ns += [row.time for row in call.rows]
     in_run_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
     first_ns, last_ns = min(in_run_ns, default=0), max(in_run_ns, default=phases.end_ns)
     # Final reads and missed deadlines reveal damage only when the run ends. A fault after `last_ns` may have done it.
     is_seen_at_the_end = len(in_run_ns) < len(times_ns) or not times_ns or check.overdue is not None
     faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
 
-    ends_ns = [fault.end_ns + MARGIN_NS for fault in faults if is_seen_at_the_end]
-    # A fault that is active from time 0 is a condition of the whole run, and does not begin the excerpt.
-    starts_ns = [fault.start_ns for fault in faults if fault.start_ns > 0]
-    findings = check.evidence[:MAX_FINDINGS]
+    start_ns, end_ns = first_ns, last_ns
+    if faults:
+        # A fault that is active from time 0 is a condition of the whole run, and does not begin the excerpt.
+        start_ns = min((fault.start_ns for fault in faults if fault.start_ns > 0), default=0)
+        if is_seen_at_the_end:
+            end_ns = max(last_ns, *(fault.end_ns + MARGIN_NS for fault in faults))
+
+    events: set[str] = set()
+    messages: set[int] = set()
+    for finding in check.evidence[:MAX_FINDINGS]:
+        events.update(finding.events[:2])
+        messages.update(finding.messages[:2])
     evidence = Cited(
         calls=frozenset(_by_index(calls)),
-        events=frozenset(event for finding in findings for event in finding.events[:2]),
-        messages=frozenset(number for finding in findings for number in finding.messages[:2]),
+        events=frozenset(events),
+        messages=frozenset(messages),
         last_ns=max(times_ns, default=0),
     )
-    start_ns = min(starts_ns, default=0) if faults else first_ns
-    return Excerpt(start_ns, max([last_ns, *ends_ns]), faults, _by_index(calls), evidence)
+    return Excerpt(start_ns, end_ns, faults, _by_index(calls), evidence)
 
 
 def _related_faults(recording: Recording, excerpt: Excerpt) -> Sequence[FaultPeriod]:
@@ -339,7 +400,11 @@ def _related_faults(recording: Recording, excerpt: Excerpt) -> Sequence[FaultPer
     steps = recorded_steps(recording)
     if len(steps) <= MAX_STEPS_OF_SMALL_PLAN:
         return Phases.of(recording).faults
-    return [fault for step in steps if any(each in excerpt.faults for each in step.faults) for fault in step.faults]
+    related: list[FaultPeriod] = []
+    for step in steps:
+        if any(fault in excerpt.faults for fault in step.faults):
+            related += step.faults
+    return related
 
 
 def _with_earlier_faults(excerpt: Excerpt, faults: Sequence[FaultPeriod]) -> Excerpt:
@@ -355,39 +420,70 @@ def _with_earlier_faults(excerpt: Excerpt, faults: Sequence[FaultPeriod]) -> Exc
 
 def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     """Return the few operations of the evidence that explain a failure best."""
-    by_row = {row.index: call for call in calls_of(recording) for row in call.rows}
-    cited_lists = [finding.operations for finding in check.evidence if finding.operations]
-    cited: list[int] = []
+    by_row: dict[int, Call] = {}
+    for call in calls_of(recording):
+        for row in call.rows:
+            by_row[row.index] = call
+
     if check.contradiction is not None:
         # The impossible answer, and the write that it missed. Unless that write was confirmed before, it takes other
         # operations to rule the answer out, such as a read that had seen the write.
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
-        write, answer = None if missed is None else by_row.get(missed), by_row.get(stuck)
-        is_enough = write and answer and write.outcome == "ok" and write.ended_ns <= answer.invoked.time
-        cited = [
-            *([] if missed is None else [missed]),
-            *([] if is_enough else check.contradiction.involved[-3:]),
-            stuck,
-        ]
+        others = check.contradiction.involved[-3:]
+        if missed is None:
+            cited = [*others, stuck]
+        elif _is_confirmed_before(by_row.get(missed), by_row.get(stuck)):
+            cited = [missed, stuck]
+        else:
+            cited = [missed, *others, stuck]
     elif check.cycle is not None:
         cited = [step.before for step in check.cycle.steps[:MAX_FINDINGS]]
-    elif cited_lists:
-        # Findings of one check are much alike. The first shows the damage, and the last often how it was noticed.
-        direct = (rows for rows in cited_lists if rows[0] in by_row and _went_to_leader(recording, by_row[rows[0]]))
-        cited = [*next(direct, cited_lists[0])[:2], cited_lists[-1][-1]]
+    else:
+        cited = _typical_rows(recording, check.evidence, by_row)
     return [by_row[index] for index in cited if index in by_row]
+
+
+def _is_confirmed_before(write: Call | None, later: Call | None) -> bool:
+    if write is None or later is None:
+        return False
+    return write.outcome == "ok" and write.ended_ns <= later.invoked.time
+
+
+def _typical_rows(recording: Recording, evidence: Sequence[Evidence], by_row: dict[int, Call]) -> list[int]:
+    """Return a few rows of the history that stand for all findings of a check, which are much alike.
+
+    An early finding shows the damage, and the last one often shows how it was noticed.
+    """
+    findings = [finding for finding in evidence if finding.operations]
+    if not findings:
+        return []
+    damage = findings[0]
+    for finding in findings:
+        call = by_row.get(finding.operations[0])
+        if call and _went_to_leader(recording, call):
+            damage = finding
+            break
+    return [*damage.operations[:2], findings[-1].operations[-1]]
 
 
 def _faults_to_blame(
     phases: Phases, check: CheckResult, first_ns: int, last_ns: int, *, is_seen_at_the_end: bool
 ) -> list[FaultPeriod]:
     """Return the faults that the check names, or else those active during its evidence, or else the nearest one."""
-    occurrences = {occurrence for finding in check.evidence for occurrence in finding.faults}
+    occurrences = set().union(*(finding.faults for finding in check.evidence))
     named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
+    if named:
+        return named[-MAX_FAULTS:]
+
     begun = [fault for fault in phases.faults if fault.start_ns <= last_ns]
     active = [fault for fault in begun if fault.end_ns >= first_ns]
-    upcoming = phases.faults[len(begun) :] if is_seen_at_the_end else ()
-    return list(named or active or upcoming[:1] or begun[-1:])[-MAX_FAULTS:]
+    if active:
+        return active[-MAX_FAULTS:]
+
+    upcoming = phases.faults[len(begun) :]
+    if upcoming and is_seen_at_the_end:
+        return [upcoming[0]]
+    return begun[-1:]
 
 
 def _went_to_leader(recording: Recording, call: Call) -> bool:
@@ -417,84 +513,131 @@ def _without_crowds(calls: Sequence[Call]) -> list[Call]:
     return kept
 
 
-def _rival(excerpt: Excerpt, calls: dict[int, Call], workload: dict[int, Call]) -> list[Call]:
+def _rival(excerpt: Excerpt, calls: dict[int, Call], workload: dict[int, Call]) -> Call | None:
     """Return the first operation that raced with one of these and names its ballot."""
     for message in excerpt.messages:
-        outrun = workload.get(message.thread) if message.thread is not None else None
-        winners = [call for source in message.sources for index, call in calls.items() if index == source.thread]
-        if outrun and any(call != outrun and outrun.invoked.time < call.ended_ns for call in winners):
-            return [outrun]
-    return []
+        if message.thread is None or message.thread not in workload:
+            continue
+        outrun = workload[message.thread]
+        winners = [calls[thread] for thread in _threads_of(message.sources) if thread in calls]
+        if any(winner != outrun and outrun.invoked.time < winner.ended_ns for winner in winners):
+            return outrun
+    return None
 
 
 def _early_calls(recording: Recording, excerpt: Excerpt) -> list[Call]:
-    """Return the first operations that were served under the leader that the excerpt begins with, in order of answer."""
+    """Return the first operations that were served under the excerpt's first leader, in order of answer."""
     since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < excerpt.start_ns), default=0)
     served = [call for call in workload_calls(recording) if call.is_answered and call.invoked.time >= since_ns]
     return sorted(served, key=lambda call: call.ended_ns)[:MAX_CANDIDATES]
 
 
-def _telling_calls(recording: Recording, excerpt: Excerpt, early: Sequence[Call], victim: Thread) -> list[Call]:
-    """Return the operations to follow besides the evidence and the victim, the most important first."""
-    requests, hit = _requests_by_thread(recording, excerpt)
-    eventful = {event.thread for event in excerpt.events if event.row.event in excerpt.shown_events}
+class _ExampleCalls:
+    """Chooses the operations to follow besides the evidence and the victim.
 
-    def most_telling(calls: Sequence[Call], hit: set[Thread]) -> list[Call]:
+    They are examples of three kinds: a normal one, one that was served despite the fault, and one that was not.
+    Each kind is a list, which is empty if the run has no such operation or the diagram needs none.
+    """
+
+    def __init__(self, recording: Recording, excerpt: Excerpt, early: Sequence[Call], victim: Thread) -> None:
+        self._recording = recording
+        self._excerpt = excerpt
+        self._early = early
+        self._has_victim = victim is not None
+        self._has_evidence = bool(excerpt.evidence.calls or excerpt.evidence.events)
+        self._is_failure = bool(excerpt.evidence.last_ns)
+
+        start_ns, end_ns = excerpt.start_ns, excerpt.end_ns
+        workload = workload_calls(recording)
+        self._during = [call for call in workload if start_ns <= call.ended_ns and call.due_ns <= end_ns]
+        self._takeover = next((term for term in terms_of(recording) if start_ns < term.start_ns <= end_ns), None)
+
+        self._eventful_threads = {event.thread for event in excerpt.events if event.row.event in excerpt.shown_events}
+        self._hit_threads: set[Thread] = set()  # By a fault or a loss.
+        self._types_by_thread: defaultdict[Thread, set[str]] = defaultdict(set)
+        for message in _requests_between_nodes(recording, excerpt):
+            self._types_by_thread[message.thread].add(message.row.type)
+            if message.faults or message.lost_because:
+                self._hit_threads.add(message.thread)
+
+    def choose(self) -> list[Call]:
+        """Return the examples, the most important first."""
+        served, unserved = self._under_fault()
+        early_successes = [call for call in self._early if call.outcome == "ok"]
+        normal = self._best(early_successes or self._early, prefers_hit=False)
+        if not self._needs_normal(normal, served):
+            return [*served, *unserved[:1]]
+
+        if self._takeover and unserved:  # Beside an election and two operations, only a short one has room.
+            unserved = [min(unserved[:MAX_CANDIDATES], key=lambda call: len(self._request_types(call)))]
+        examples = [*normal, *served, *self._best(unserved)]
+        return examples or self._during[:1]
+
+    def _under_fault(self) -> tuple[list[Call], list[Call]]:
+        """Return the examples that were served despite the fault, and all candidates for one that was not."""
+        if not self._needs_effect_of_fault():
+            return [], []
+        excerpt, takeover = self._excerpt, self._takeover
+        since_ns = takeover.start_ns if takeover else excerpt.start_ns
+        successes = [call for call in self._during if call.due_ns > since_ns and call.outcome == "ok"]
+        at_new_leader = []
+        if takeover:
+            at_new_leader = [call for call in successes[:MAX_CANDIDATES] if call.node == takeover.node]
+        served = self._best(at_new_leader or successes)
+        if self._has_victim or self._is_failure:  # The diagram shows the harm already.
+            return served, []
+
+        unserved = self._unserved()
+        if served and not unserved and not takeover:  # If all sides of a partition serve, they may disagree.
+            served += self._best(_conflicting(served[0], successes, excerpt.faults[0]))
+        return served, unserved
+
+    def _unserved(self) -> list[Call]:
+        since_ns = self._excerpt.start_ns - MAX_OVERDUE_NS
+        return [call for call in self._during if not call.is_in_time and call.due_ns > since_ns]
+
+    def _needs_effect_of_fault(self) -> bool:
+        if not self._excerpt.faults:
+            return False
+        if self._has_victim and self._is_failure:  # Both the cause and its effect are shown.
+            return False
+        if self._takeover:  # The reader wants to see the new leader serve.
+            return True
+        return not (self._has_victim or self._has_evidence)
+
+    def _needs_normal(self, normal: Sequence[Call], served: Sequence[Call]) -> bool:
+        """Return whether there is nothing else to show, or the normal example has requests that the others lack."""
+        if not (self._excerpt.faults or self._has_victim or self._has_evidence):
+            return True
+        counts: Counter[str] = Counter()
+        for call in self._early:
+            counts.update(self._request_types(call))
+        # A request that few operations cause is no routine. Its first use settles something, as a ballot of Paxos does.
+        shown = {name for name, count in counts.items() if count > len(self._recording.info.nodes)}
+        if not self._has_victim:
+            shown &= set().union(*map(self._request_types, served))
+        return any(self._request_types(call) - shown for call in normal)
+
+    def _best(self, calls: Sequence[Call], *, prefers_hit: bool = True) -> list[Call]:
+        """Return the one of the first calls that shows most, if there is any."""
+        if not calls:
+            return []
+
         def worth(call: Call) -> tuple[bool, bool, int, bool, bool]:
             thread = call.invoked.index
-            # Among equals, one with an argument usually shows more than a read.
             return (
-                _went_to_leader(recording, call),
-                thread in hit,
-                len(requests[thread]),
-                thread in eventful,
-                call.invoked.value is not None,
+                _went_to_leader(self._recording, call),
+                prefers_hit and thread in self._hit_threads,
+                len(self._request_types(call)),
+                thread in self._eventful_threads,
+                call.invoked.value is not None,  # One with an argument usually shows more than a read.
             )
 
-        return [max(calls[:MAX_CANDIDATES], key=worth)] if calls else []
+        return [max(calls[:MAX_CANDIDATES], key=worth)]
 
-    during = [
-        call
-        for call in workload_calls(recording)
-        if excerpt.start_ns <= call.ended_ns and call.due_ns <= excerpt.end_ns
-    ]
-    takeover = next((term for term in terms_of(recording) if excerpt.start_ns < term.start_ns <= excerpt.end_ns), None)
-    says_enough = victim is not None or excerpt.evidence.calls or excerpt.evidence.events
-    served, unserved = [], []
-    is_explained = victim is not None and excerpt.evidence.last_ns
-    if excerpt.faults and not is_explained and (takeover or not says_enough):
-        since_ns = takeover.start_ns if takeover else excerpt.start_ns
-        successes = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
-        at_new_leader = [call for call in successes[:MAX_CANDIDATES] if takeover and call.node == takeover.node]
-        served = most_telling(at_new_leader or successes, hit)
-        if victim is None and not excerpt.evidence.last_ns:
-            since_ns = excerpt.start_ns - MAX_OVERDUE_NS
-            unserved = [call for call in during if not call.is_in_time and call.due_ns > since_ns]
-            if served and not unserved and not takeover:
-                served += most_telling(_conflicting(served[0], successes, excerpt.faults[0]), hit)
-
-    # An exchange that few operations cause is no routine. Its first run settles something, as a ballot of Paxos does.
-    counts = Counter(name for call in early for name in requests[call.invoked.index])
-    shown = {name for name, count in counts.items() if count > len(recording.info.nodes)}
-    if victim is None:
-        shown &= set().union(*(requests[call.invoked.index] for call in served))
-    normal = most_telling([call for call in early if call.outcome == "ok"] or early, set())
-    is_needed = any(requests[call.invoked.index] - shown for call in normal) or not (excerpt.faults or says_enough)
-    if not is_needed:
-        return [*served, *unserved[:1]]
-    if takeover:  # Beside an election and two operations, only a short one has room.
-        unserved = sorted(unserved[:MAX_CANDIDATES], key=lambda call: len(requests[call.invoked.index]))[:1]
-    return [*normal, *served, *most_telling(unserved, hit)] or during[:1]
-
-
-def _requests_by_thread(recording: Recording, excerpt: Excerpt) -> tuple[defaultdict[Thread, set[str]], set[Thread]]:
-    """Return the types that nodes sent each other for each thread, and the threads that a fault or a loss hit."""
-    requests: defaultdict[Thread, set[str]] = defaultdict(set)
-    hit: set[Thread] = set()
-    for message in _requests_between_nodes(recording, excerpt):
-        requests[message.thread].add(message.row.type)
-        hit.update([message.thread] if message.faults or message.lost_because else [])
-    return requests, hit
+    def _request_types(self, call: Call) -> set[str]:
+        """Return the types of the requests that nodes sent each other for an operation."""
+        return self._types_by_thread[call.invoked.index]
 
 
 def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list[Call]:
@@ -504,7 +647,7 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
         value = call.invoked.value
         return call.invoked.f, value[:1] if isinstance(value, list) else None
 
-    others = {node for group in fault.row.groups if first.node not in group for node in group}
+    others = set().union(*(group for group in fault.row.groups if first.node not in group))
     beyond = (call for call in calls if call.node in others and call.ended_ns < fault.end_ns)
     return [call for call in beyond if target(call) == target(first)]
 
@@ -515,18 +658,32 @@ def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[Sent
     return [each for each in excerpt.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
 
 
-def _first_thread(actions: Iterable[Action]) -> Thread:
-    return next((action.thread for action in actions if action.thread is not None), None)
+def _threads_of(actions: Iterable[Action]) -> Iterator[int]:
+    """Yield the thread of each action that is not background."""
+    return (action.thread for action in actions if action.thread is not None)
 
 
-def _thread_with_a_loss(excerpt: Excerpt, calls: Sequence[Call]) -> Thread:
-    """Return the first operation that succeeded although the network lost one of its messages, if there is one."""
+def _victim(excerpt: Excerpt, calls: Sequence[Call]) -> Thread:
+    """Return the first operation that a fault targeted. Without faults, the first to succeed despite a lost message."""
+    if excerpt.faults:
+        return next(_threads_of(excerpt.fault_targets), None)
     successes = {call.invoked.index for call in calls if call.outcome == "ok"}
-    threads = (message.thread for message in excerpt.messages if message.lost_because == "loss")
-    return next((thread for thread in threads if thread in successes), None)
+    for message in excerpt.messages:
+        if message.lost_because == "loss" and message.thread in successes:
+            return message.thread
+    return None
 
 
-def _evidence_threads(excerpt: Excerpt) -> list[int]:
-    """Return the first two threads that caused an event of the evidence."""
-    events = [event for event in excerpt.events if event.row.id in excerpt.evidence.events]
-    return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]
+def _required_threads(excerpt: Excerpt, victim: Thread) -> set[int]:
+    """Return the excerpt's threads, the first two that caused a cited event, the victim, and those of milestones."""
+    cited_events = [action for action in excerpt.cited if isinstance(action, Emitted)]
+    of_evidence = list(dict.fromkeys(_threads_of(cited_events)))
+    threads = {*excerpt.threads, *of_evidence[:2]}
+
+    milestones = excerpt.milestone_events
+    if victim is not None:
+        threads.add(victim)
+        # A second operation adds nothing if the victim reaches the same milestone.
+        reached = {event.name for event in excerpt.events if event.thread == victim}
+        milestones = [event for event in milestones if event.name not in reached]
+    return threads.union(_threads_of(milestones))

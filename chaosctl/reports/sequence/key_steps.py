@@ -34,28 +34,35 @@ def key_steps_of(recording: Recording, excerpt: Excerpt) -> Iterator[Step]:
 
 
 def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
-    """Return the actions with an explanation, but of only one transaction, because two would read as one.
+    """Return the actions with an explanation, but of only one transaction, because two would read as one."""
+    explained = []
+    for entry in excerpt.entries:
+        if isinstance(entry, Action) and entry in excerpt.actions and _explanation(info, entry):
+            explained.append(entry)
 
-    It is the transaction that the evidence cites or a fault targeted, or else one that a fault has touched, or else
-    one that succeeded. A refusal that happened by chance would hide how the protocol works.
-    """
-    actions = [entry for entry in excerpt.entries if isinstance(entry, Action) and entry in excerpt.actions]
-    explained = [action for action in actions if _explanation(info, action)]
     transactions = {action.thread for action in explained if work_id(info, action.fields)}
-    messages = [action for action in explained if isinstance(action, Sent)]
-    lost = [message for message in messages if message.lost_because]
-    touched = [message for message in messages if message.faults]
-
-    others = [*excerpt.milestone_events, *explained]
-    refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
-    if not info.is_scripted:  # A script means each of its operations.
-        others.sort(key=lambda action: action.thread in refused)
-    for candidate in (*excerpt.cited, *excerpt.fault_targets, *lost, *touched, *others):
+    for candidate in _by_relevance(info, excerpt, explained):
         if candidate.thread in transactions:
             return {action for action in explained if action.thread in (None, candidate.thread)}
     return set(explained)
 
 
+def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> Iterator[Action]:
+    """Yield actions, beginning with those whose transaction the reader most wants to see."""
+    yield from excerpt.cited
+    yield from excerpt.fault_targets
+    messages = [action for action in explained if isinstance(action, Sent)]
+    yield from (message for message in messages if message.lost_because)
+    yield from (message for message in messages if message.faults)
+
+    others = [*excerpt.milestone_events, *explained]
+    # A refusal that happened by chance would hide how the protocol works, but a script means each of its operations.
+    if not info.is_scripted:
+        refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
+        others.sort(key=lambda action: action.thread in refused)
+    yield from others
+
+
 def _explanation(info: RunInfo, action: Action) -> str:
-    is_message = isinstance(action, Sent)
-    return words_for("", action.fields, (info.key_messages if is_message else info.key_events).get(action.name, ""))
+    explanations = info.key_messages if isinstance(action, Sent) else info.key_events
+    return words_for("", action.fields, explanations.get(action.name, ""))

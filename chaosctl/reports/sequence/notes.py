@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
@@ -49,26 +49,10 @@ class Notes:
             return
 
         rank = Rank.ESSENTIAL if is_of_excerpt else Rank.TURN
-        is_start = row.phase == "applied"
-        targets = tuple(fault.row.targets)
-        by_whom = self._by_chaosctl if row.is_cut_short else ""
-        # It hits only certain messages, and their arrows show that.
-        hits_single_messages = row.fault.is_aimed_at_messages(fault.row)
-        if (style := row.fault.lifeline_notes) and set(targets).issubset(self._info.nodes):
-            if is_start:
-                text = printable(style.start_words + circumstances_of(row, [event.row for event in excerpt.events]))
-                yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.sign, rank=rank)
-            else:
-                text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
-                text += by_whom
-                yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
-        elif is_start:
-            text = describe_fault(row, self._info.nodes)
-            is_optional = hits_single_messages and not excerpt.shows_each_fault  # Its arrows may get no row.
-            yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
-        elif not hits_single_messages and not row.fault.is_instant and row.fault.target_kinds():
-            text = printable(f"{row.fault.noun_phrase()} {row.fault.end_verb}{by_whom}")
-            yield Note(time_ns=row.time, text=text[0].upper() + text[1:], kind="recovery", rank=rank)
+        if row.phase == "applied":
+            yield self._start_note(row, fault, rank)
+        elif note := self._end_note(row, fault, rank):
+            yield note
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
         """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
@@ -89,18 +73,47 @@ class Notes:
                 transaction=work_id(self._info, row.fields),
             )
 
+    def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note:
+        style = row.fault.lifeline_notes
+        if style and self._hits_only_nodes(fault):
+            events = [event.row for event in self._excerpt.events]
+            text = printable(style.start_words + circumstances_of(row, events))
+            return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
+
+        if row.fault.is_aimed_at_messages(fault.row) and not self._excerpt.shows_each_fault:
+            rank = Rank.REPEAT  # The arrows of these messages show the fault, provided that they get a row.
+        return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
+
+    def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note | None:
+        by_whom = self._by_chaosctl if row.is_cut_short else ""
+        style = row.fault.lifeline_notes
+        if style and self._hits_only_nodes(fault):
+            text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
+            text += by_whom
+            return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind="recovery", rank=rank)
+
+        if row.fault.is_aimed_at_messages(fault.row) or row.fault.is_instant or not row.fault.target_kinds():
+            return None
+        subject = row.fault.noun_phrase()
+        text = printable(f"{subject[0].upper()}{subject[1:]} {row.fault.end_verb}{by_whom}")
+        return Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
+
+    def _hits_only_nodes(self, fault: FaultPeriod) -> bool:
+        return set(fault.row.targets).issubset(self._info.nodes)
+
     def _event_rank(self, event: Emitted) -> Rank | None:
         """Return the rank of a node's event, or None if it is not shown."""
         row, excerpt = event.row, self._excerpt
         if row.id in excerpt.evidence.events:
             return Rank.ESSENTIAL
-        follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
         if event not in excerpt.actions or row.event not in excerpt.shown_events:
             return None
         if event_kind(row, self._info) != "event" or event in excerpt.milestone_events:
             return Rank.TURN
+        if row.fields.get("leader") == row.node:  # The note would say "n4 follows n4".
+            return None
         is_rare = self._event_counts[event.name] <= len(self._info.nodes)
-        return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP
+        return Rank.CLUE if is_rare else Rank.STEP
 
 
 def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
@@ -112,9 +125,11 @@ def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
 
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
     """Return whether an event is the decision or the preparation of a local transaction. Its commit says it all."""
+    if row.event not in ("decided", "prepared"):
+        return False
     commits = [entry.row for entry in following if isinstance(entry, Emitted) and entry.row.event == "committed"]
-    return row.event in ("decided", "prepared") and any(
-        (commit.node, commit.fields.get("gid")) == (row.node, row.fields.get("gid"))
-        and commit.time - row.time < MAX_LOCAL_COMMIT_NS
-        for commit in commits
-    )
+    for commit in commits:
+        is_same_transaction = commit.node == row.node and commit.fields.get("gid") == row.fields.get("gid")
+        if is_same_transaction and commit.time - row.time < MAX_LOCAL_COMMIT_NS:
+            return True
+    return False

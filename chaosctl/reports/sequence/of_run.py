@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
@@ -43,7 +43,8 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     Return None if there is nothing to draw.
     """
     checks = failed_checks(run)
-    name, failed = next(iter((checks or _missed_thresholds(run)).items()), ("", None))
+    failures = checks or _missed_thresholds(run)
+    name, failed = next(iter(failures.items()), ("", None))
     try:
         if run.recording.info.is_counterexample:
             diagram = _diagram_of_counterexample(run, failed)
@@ -52,7 +53,8 @@ def diagram_of(run: StoredRun) -> Diagram | None:
         elif failed and not checks:
             diagram = _diagram_of_nodes(run.recording, excerpt_of_operations(run.recording, failed))
         else:
-            name, failed = failure_to_draw(run, name, failed) if failed else (name, failed)
+            if failed:
+                name, failed = failure_to_draw(run, name, failed)
             excerpt = replace(choose_excerpt(run.recording, failed), lost_writes=lost_operations(run))
             diagram = _diagram_of_nodes(run.recording, excerpt)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
@@ -95,7 +97,7 @@ def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Di
 
 
 def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
-    partition = next((fault for fault in excerpt.faults if len(fault.row.groups) == 2), None)
+    partition = excerpt.partition
     far_side = partition.row.groups[1] if partition else ()
 
     drawn = sorted(_steps_of(recording, excerpt, far_side), key=lambda pair: (pair[1].time_ns, _tie_order(pair[0])))
@@ -104,33 +106,48 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
     nodes = [name for name in names if name in recording.info.nodes]
-    near_count = next((position for position, name in enumerate(names) if name in far_side), 0)
-    hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
-    is_opaque = not recording.info.sees_messages
-    messages = "most traffic between nodes" if is_opaque else "most heartbeats, polls and all-to-all messages"
+    wall = None
+    first_far_position = next((position for position, name in enumerate(names) if name in far_side), 0)
+    if partition and first_far_position > 0:  # A wall needs lifelines on both sides.
+        wall = Wall(first_far_position, partition)
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
-        caption=f"Left out: other operations{hidden_nodes}, and {messages}.",
+        caption=_caption(recording.info),
         causes=priorities.causes,
         parts=list(priorities.parts()),
         key_steps=list(_on_lifelines(list(key_steps_of(recording, excerpt)), nodes)),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
-        wall=Wall(near_count, partition) if partition and near_count else None,
+        wall=wall,
     )
+
+
+def _caption(info: RunInfo) -> str:
+    nodes = ", some nodes" if len(info.nodes) > MAX_NODES else ""
+    messages = "most heartbeats, polls and all-to-all messages" if info.sees_messages else "most traffic between nodes"
+    return f"Left out: other operations{nodes}, and {messages}."
+
+
+def _operations_to_draw(recording: Recording, excerpt: Excerpt, arrows: Arrows) -> dict[int, tuple[Operation, Call]]:
+    """Return the invocations and completions that need a step, each with its call, by their index."""
+    rows = {}
+    for call in excerpt.calls.values():
+        for row in call.rows:
+            rows[row.index] = row, call
+    # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
+    causing = {action.thread for action in excerpt.actions if isinstance(action, Sent) and arrows.is_request(action)}
+    for call in calls_of(recording):
+        if call.invoked.index in causing:
+            rows[call.invoked.index] = call.invoked, call
+    return rows
 
 
 def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> Iterator[tuple[Entry, Step]]:
     """Yield the arrows and notes in order of time, each with the entry that it shows."""
     arrows = Arrows(recording, excerpt, far_side)
     notes = Notes(recording, excerpt)
-    undrawn = {row.index: (row, call) for call in excerpt.calls.values() for row in call.rows}
-    # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
-    causing = {action.thread for action in excerpt.actions if isinstance(action, Sent) and arrows.is_request(action)}
-    undrawn |= {
-        each.invoked.index: (each.invoked, each) for each in calls_of(recording) if each.invoked.index in causing
-    }
+    undrawn = _operations_to_draw(recording, excerpt, arrows)
     for position, entry in enumerate(excerpt.entries):
         steps: Iterable[Step] = ()
         match entry:
@@ -178,9 +195,11 @@ def _lifelines(recording: Recording, steps: Sequence[Step], far_side: Sequence[s
     start_ns = steps[0].time_ns if steps else 0
     leaders = {term.node for term in terms_of(recording) if term.start_ns < start_ns <= term.end_ns}
     lifelines = [Lifeline(name, _roles_of(name, leaders, info)) for name in names]
-    near_clients = [Lifeline(CLIENT)] if CLIENT in weights else []
-    far_clients = [Lifeline(FAR_CLIENT)] if FAR_CLIENT in weights else []
-    return [*near_clients, *lifelines, *far_clients]
+    if CLIENT in weights:
+        lifelines.insert(0, Lifeline(CLIENT))
+    if FAR_CLIENT in weights:
+        lifelines.append(Lifeline(FAR_CLIENT))
+    return lifelines
 
 
 def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ A diagram has few rows. It fills them with *parts*, each drawn whole and with al
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
@@ -35,50 +35,68 @@ class Priorities:
     def parts(self) -> Iterator[list[Step]]:
         """Yield the parts, the most important first."""
         faults = [step for entry, step in self._drawn if isinstance(entry, FaultRow)]
-        yield from ([step] for step in [step for step in faults if step.lifelines][: 2 * MAX_FAULTS])
-        yield from ([step] for _, step in reversed(self._drawn) if step.rank == Rank.ESSENTIAL)
-        yield from (self._shown_by.get(action, []) for action in self._excerpt.fault_targets)
+        node_faults = [step for step in faults if step.lifelines]
+        max_notes = 2 * MAX_FAULTS  # A fault has one where it starts, and one where it ends.
+        for step in node_faults[:max_notes]:
+            yield [step]
+        for _, step in reversed(self._drawn):
+            if step.rank == Rank.ESSENTIAL:
+                yield [step]
+        for action in self._excerpt.fault_targets:
+            yield self._steps_showing([action])
         yield from self._elections()
         yield from self._milestones()
         yield from self._followed_operations()
-        yield from (self._shown_by.get(event, []) for event in self._excerpt.events_after_healing)
-        yield from ([step] for step in faults[: 2 * MAX_FAULTS])
+        for event in self._excerpt.events_after_healing:
+            yield self._steps_showing([event])
+        for step in faults[:max_notes]:
+            yield [step]
 
     def _milestones(self) -> Iterator[list[Step]]:
         for milestone in self._excerpt.milestones:
             events = [event for event in self._excerpt.milestone_events if event.row.id in milestone.events]
-            yield [step for event in events for step in self._shown_by.get(event, [])]
+            yield self._steps_showing(events)
 
     def _followed_operations(self) -> Iterator[list[Step]]:
         calls = self._excerpt.calls
         if self._is_scripted:  # Its operations may race. The first to succeed has won, and the others adopt its result.
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
             ends = [[self._operations[call.last.index]] for call in ordered]
-            yield from [*ends[:1], [self._operations[thread] for thread in calls], *ends[1:]]
+            starts = [self._operations[thread] for thread in calls]
+            yield from [*ends[:1], starts, *ends[1:]]
             return
         for thread, call in calls.items():
             if thread not in self._excerpt.evidence.calls:
                 rows = [self._operations[row.index] for row in call.rows]
                 steps = self._steps_of(thread)
+                # If the whole thread has no room, it may fit up to its answer, or else as only request and answer.
                 yield [*rows, *steps]
                 yield [*rows, *(step for step in steps if step.time_ns <= call.ended_ns)]
                 yield rows
 
     def _elections(self) -> Iterator[list[Step]]:
         """Yield new leaders, and the background before the first. The logs do not tell why a timer was set."""
+        start_ns, failure_ns = self._excerpt.start_ns, self._excerpt.evidence.last_ns
         victories: list[Step] = [step for _, step in self._drawn if isinstance(step, Note) and step.kind == "leads"]
-        earlier = [
-            step for step in victories if self._excerpt.start_ns <= step.time_ns < self._excerpt.evidence.last_ns
-        ]
-        yield from ([step] for step in reversed(earlier[-MAX_FAULTS:]))
-        if victory := next((step for step in victories if self._excerpt.spans(step.time_ns)), None):
+        before_failure = [step for step in victories if start_ns <= step.time_ns < failure_ns]
+        for victory in reversed(before_failure[-MAX_FAULTS:]):
             yield [victory]
-            before = [
-                step for step in self._steps_of(None) if self._excerpt.start_ns <= step.time_ns <= victory.time_ns
-            ]
-            yield [step for step in before if step.lifelines[:1] == victory.lifelines]
-            if not self._excerpt.evidence.last_ns:
-                yield before
+
+        first = next((step for step in victories if self._excerpt.spans(step.time_ns)), None)
+        if first is None:
+            return
+        election = [step for step in self._steps_of(None) if start_ns <= step.time_ns <= first.time_ns]
+        steps_of_winner = [step for step in election if step.lifelines[:1] == first.lifelines]
+        yield [first]
+        yield steps_of_winner
+        if not failure_ns:  # A failure needs the rows for its evidence.
+            yield election
+
+    def _steps_showing(self, actions: Iterable[Action]) -> list[Step]:
+        steps = []
+        for action in actions:
+            steps += self._shown_by.get(action, [])
+        return steps
 
     def _steps_of(self, thread: Thread) -> list[Step]:
         return [step for entry, step in self._drawn if isinstance(entry, Action) and entry.thread == thread]
@@ -95,10 +113,13 @@ class Priorities:
                 self.causes[step] += self._shown_by.get(entry.message, [])
                 self._shown_by[entry.message] = [step]
             elif isinstance(entry, Action) and entry in self._excerpt.actions:
-                causes = list(dict.fromkeys(each for cause in entry.causes for each in self._shown_by.get(cause, [])))
-                if step := step or self._operation_step(entry):
+                causes = list(dict.fromkeys(self._steps_showing(entry.causes)))
+                step = step or self._operation_step(entry)
+                if step:
                     self.causes[step] += causes
-                self._shown_by[entry] = [step] if step else causes
+                    self._shown_by[entry] = [step]
+                else:
+                    self._shown_by[entry] = causes
 
     def _operation_step(self, action: Action) -> Step | None:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
@@ -107,7 +128,7 @@ class Priorities:
         if action.row.process in self._clients:
             return self._operations.get(action.thread)
         call = self._excerpt.calls.get(action.thread)
-        if call is None:
+        if call is None or call.completed is None or action.row.dest not in self._clients:
             return None
-        is_in_time = call.completed and action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
-        return self._operations[call.last.index] if action.row.dest in self._clients and is_in_time else None
+        is_in_time = action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
+        return self._operations[call.completed.index] if is_in_time else None

@@ -64,10 +64,14 @@ def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> 
 
 
 def _last_failure(recording: Recording) -> Evidence | None:
-    for outage in events_of(recording, NotRecovered)[:1]:
-        for worst in sorted(outage.unserved, key=lambda operation: not operation.is_required)[:1]:
-            for call in reversed(calls_of(recording, worst.kind)):
-                is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
-                if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
-                    return Evidence("", operations=(call.invoked.index,))
+    """Cite the last failed attempt at an operation that the system never served again, preferably a required one."""
+    outages = events_of(recording, NotRecovered)
+    if not outages or not outages[0].unserved:
+        return None
+    outage = outages[0]
+    worst = max(outage.unserved, key=lambda operation: operation.is_required)
+    for call in reversed(calls_of(recording, worst.kind)):
+        is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
+        if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
+            return Evidence("", operations=(call.invoked.index,))
     return None

@@ -91,7 +91,11 @@ class Arrow(_Step):
     @property
     def text(self) -> str:
         """The label with the remarks."""
-        remarks = [text for text in (self.remark, f"{self.times} times" if self.times > 1 else "") if text]
+        remarks = []
+        if self.remark:
+            remarks.append(self.remark)
+        if self.times > 1:
+            remarks.append(f"{self.times} times")
         return f"{self.label} ({', '.join(remarks)})" if remarks else self.label
 
 

@@ -137,7 +137,8 @@ def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Actio
         action = pending.pop()
         if action not in found:
             found.add(action)
-            allowed.update(source.thread for source in (action.sources if isinstance(action, Sent) else ()))
+            if isinstance(action, Sent):
+                allowed.update(source.thread for source in action.sources)
             pending += [cause for cause in action.causes if cause.thread in allowed]
     return found
 
@@ -160,10 +161,14 @@ def thread_of_command(event: Emitted, messages: Iterable[Sent]) -> Thread:
 
 def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
     """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
-    inner = (value[0] if isinstance(value, list) and value else value for value in fields.values())
-    tables = [table for table in (fields, *inner) if isinstance(table, dict)]
-    ids = (str(table[key]) for table in tables for key in info.work_fields if isinstance(table.get(key), str | int))
-    return next(ids, "").partition("/")[0]
+    for value in (fields, *fields.values()):
+        table = value[0] if isinstance(value, list) and value else value
+        if not isinstance(table, dict):
+            continue
+        for key in info.work_fields:
+            if isinstance(table.get(key), str | int):
+                return str(table[key]).partition("/")[0]
+    return ""
 
 
 class _Wake(NamedTuple):
@@ -222,16 +227,19 @@ class _Tracker:
         thread = None if is_background else self._thread_of(wake, fields, request)
 
         round_ = self._round_of(wake, thread, row)
-        if copy := next((each for each in round_ if each.row.process == node and not request), None):
+        if request:
+            causes: list[Action] = [request, *self._causes_of(wake, thread)]
+        elif copy := next((each for each in round_ if each.row.process == node), None):
             causes = copy.causes
         else:
-            causes = [request] if request else self._lost_copies(content)
-            causes += self._causes_of(wake, thread)
+            causes = self._lost_copies(content) + self._causes_of(wake, thread)
         message = Sent(row, fields, thread, is_periodic, request, causes, round_)
         round_.append(message)
         if request:
             self._trace_ballots(message, request)
-        self._messages[row.id] = self._requests[row.src or node, row.msg_id] = self._by_content[content] = message
+        self._messages[row.id] = message
+        self._requests[row.src or node, row.msg_id] = message
+        self._by_content[content] = message
         if not is_periodic:
             self._written[wake] = self._latest[node, thread] = message
         return message
@@ -253,10 +261,7 @@ class _Tracker:
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         is_repeat = row.id in self._event_ids  # A node sends its durable events again after a restart.
-        is_without_news = (change := change_in(row)) and (
-            not change_words(change) or (change.is_first and row.time <= 0)
-        )
-        if is_repeat or is_without_news or (row.role == RUNNER and row.event in ("synced", "cpu_used")):
+        if _is_without_news(row) or is_repeat:
             return None
         if row.id:
             self._event_ids.add(row.id)
@@ -286,28 +291,43 @@ class _Tracker:
         elif work in self._by_work_id:
             return self._by_work_id[work]
         else:
-            thread = cause.thread if (cause := self._messages.get(wake.cause)) else None
+            cause = self._messages.get(wake.cause)
+            thread = cause.thread if cause else None
         if work:
-            thread = -1 - len(self._by_work_id) if thread is None else thread
+            if thread is None:  # We missed its operation, so it gets an unused negative number.
+                thread = -1 - len(self._by_work_id)
             self._by_work_id.setdefault(work, thread)
         return thread
 
     def _causes_of(self, wake: _Wake, thread: Thread) -> list[Action]:
+        """Return the messages that woke a task, and the row from which it goes on."""
         causes: list[Action] = []
         cause = self._messages.get(wake.cause)
-        if cause and (thread is not None or not wake.timer):  # A loop in the background outlives what started it.
+        is_background_loop = thread is None and wake.timer != 0  # Such a loop outlives what started it.
+        if cause and not is_background_loop:
             causes += [each for each in cause.round if each.row.dest == wake.node and each.delivered_ns is not None]
-        is_resumed = thread is not None and (wake.timer or not cause or cause.thread != thread)
-        if (wake.cause or wake.timer) and (written := self._written.get(wake)) and written.thread == thread:
-            causes.append(written)
-        elif is_resumed and (latest := self._latest.get((wake.node, thread))):
-            causes.append(latest)
+        if previous := self._previous_action(wake, thread):
+            causes.append(previous)
         return causes
+
+    def _previous_action(self, wake: _Wake, thread: Thread) -> Action | None:
+        """Return the task's last row for this thread. If the task resumes the thread, return its node's last row."""
+        if wake.cause or wake.timer:
+            written = self._written.get(wake)
+            if written and written.thread == thread:
+                return written
+        if thread is None:
+            return None
+        cause = self._messages.get(wake.cause)
+        if cause and cause.thread == thread and not wake.timer:  # A message of the thread woke it, which says enough.
+            return None
+        return self._latest.get((wake.node, thread))
 
     def _round_of(self, wake: _Wake, thread: Thread, row: MessageRow) -> list[Sent]:
         """Return the earlier messages of a row's round. A second message on the same link begins a new round."""
         cause = None if wake.timer else self._messages.get(wake.cause)
-        key = id(cause.round) if cause else wake, thread, row.type
+        origin = id(cause.round) if cause else wake
+        key = origin, thread, row.type
         links = ((each.row.process, each.row.dest) for each in self._rounds.setdefault(key, []))
         if (row.process, row.dest) in links:
             self._rounds[key] = []
@@ -332,6 +352,15 @@ class _Tracker:
                 answer.causes += source.round  # With its copies: one to the node itself has no arrow.
 
 
+def _is_without_news(row: EventRow) -> bool:
+    """Return whether an event is the runner's bookkeeping, a node's initial state, or a change with nothing to show."""
+    if change := change_in(row):
+        is_initial_state = change.is_first and row.time <= 0
+        if not change_words(change) or is_initial_state:
+            return True
+    return row.role == RUNNER and row.event in ("synced", "cpu_used")
+
+
 def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
     """Return what a message shares with its copies and retries."""
     return node, repr([item for item in fields.items() if item[0] != "msg_id"])
@@ -341,13 +370,21 @@ def _flattened(value: Any) -> list[Any]:
     """Return the strings, numbers and other plain values within a JSON value, in order."""
     if isinstance(value, dict):
         value = list(value.values())
-    return [plain for item in value for plain in _flattened(item)] if isinstance(value, list) else [value]
+    if not isinstance(value, list):
+        return [value]
+    plain = []
+    for item in value:
+        plain += _flattened(item)
+    return plain
 
 
 def _ballots(fields: dict[str, Any]) -> set[Ballot]:
     """Return the pairs of a number and a node in a message, or in its first objects."""
-    inner = (item for value in fields.values() if isinstance(value, dict) for item in value.values())
-    pairs = (value for value in (*fields.values(), *inner) if isinstance(value, list) and len(value) == 2)
+    values = list(fields.values())
+    for value in fields.values():
+        if isinstance(value, dict):
+            values += value.values()
+    pairs = (value for value in values if isinstance(value, list) and len(value) == 2)
     return {(number, node) for number, node in pairs if isinstance(number, int) and isinstance(node, str)}
 
 
@@ -362,4 +399,5 @@ def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> Non
     frequent = {name: times for name, times in rounds.items() if len(times) >= MIN_PERIODIC_ROUNDS}
     lasting = {name for name, times in frequent.items() if max(times) - min(times) > span / 2}
     for message in background:
-        message.is_periodic |= message.row.type in lasting and message.row.type not in election_types
+        if message.row.type in lasting and message.row.type not in election_types:
+            message.is_periodic = True

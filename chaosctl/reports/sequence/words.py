@@ -50,10 +50,7 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
     if name == "error" and isinstance(fields.get("code"), int):
         return error_name(fields["code"])
     if caption is None:
-        telling = [key for key, value in fields.items() if key not in UNINFORMATIVE_FIELDS and type(value) is not dict]
-        texts = {key: text for key in telling if (text := _value_text(fields[key]))}
-        clauses = [text if key == name.removesuffix("_ok") else f"{key} {text}" for key, text in texts.items()]
-        return printable(", ".join([name.replace("_", " "), *clauses[:MAX_DEFAULT_FIELDS]]))
+        return _default_words(name, fields)
 
     def fill(placeholder: re.Match[str]) -> str:
         value = fields.get(placeholder["field"])
@@ -64,6 +61,18 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
     first, *others = caption.split(", ")
     clauses = [clause for clause in others if all(map(fill, _PLACEHOLDER.finditer(clause)))]
     return printable(", ".join(_PLACEHOLDER.sub(fill, clause).strip() for clause in [first, *clauses]))
+
+
+def _default_words(name: str, fields: Mapping[str, Any]) -> str:
+    """Return the name and the first informative fields of a message or event that has no caption."""
+    clauses = []
+    for key, value in fields.items():
+        if key in UNINFORMATIVE_FIELDS or type(value) is dict:
+            continue
+        if text := _value_text(value):
+            repeats_name = key == name.removesuffix("_ok")
+            clauses.append(text if repeats_name else f"{key} {text}")
+    return printable(", ".join([name.replace("_", " "), *clauses[:MAX_DEFAULT_FIELDS]]))
 
 
 def event_words(row: EventRow, info: RunInfo) -> str:
@@ -77,7 +86,8 @@ def request_words(call: Call) -> str:
     """Return "propose 7", or "write key 1: 36" for an operation on one of several keys."""
     match call.invoked.f, call.invoked.value:
         case "read" | "write" | "cas" as f, [int() | str() as key, value]:
-            return printable(f"{f} key {_value_text(key)}: {_value_text(value)}".removesuffix(": "))
+            operation, argument = f"{f} key {_value_text(key)}", _value_text(value)
+            return printable(f"{operation}: {argument}" if argument else operation)
         case "txn", list() as steps if words := _transaction_words(steps, is_answer=False):
             return words
     return printable(f"{call.invoked.f} {_value_text(call.invoked.value)}".strip())
@@ -93,20 +103,23 @@ def answer_words(call: Call) -> str:
     """Return "ok: value 36", without what only repeats the request. An error names its operation: "read: timeout"."""
     if call.outcome != "ok":
         return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
-    request, result = call.invoked.value, call.result
-    if call.invoked.f == "txn" and isinstance(result, list) and (words := _transaction_words(result, is_answer=True)):
-        return f"ok: {words}"
-    if isinstance(request, dict) and isinstance(result, dict):
-        result = {key: value for key, value in result.items() if request.get(key) != value}  # Only new fields.
-    elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
-        if result[1] is None:
+    result = call.result
+    match call.invoked.f, call.invoked.value, call.result:
+        case "txn", _, list() as steps if words := _transaction_words(steps, is_answer=True):
+            return f"ok: {words}"
+        case _, dict() as request, dict():  # Only the new fields.
+            result = {key: value for key, value in result.items() if request.get(key) != value}
+        case "read", list(), list([_, None]):
             return "ok: no value"
-        result = result[1]  # A read of key 1 returns [1, 36].
-    elif isinstance(request, list) and result == request:
-        result = None  # A write of [1, 36] returns [1, 36].
+        case "read", list(), list([_, value]):  # A read of key 1 returns [1, 36].
+            result = value
+        case _, list() as arguments, _ if result == arguments:  # A write of [1, 36] returns [1, 36].
+            return "ok"
+
+    text = _value_text(result)
     if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
-        return f"ok: value {_value_text(result)}"  # A bare number would look like a status code.
-    return f"ok: {_value_text(result)}" if _value_text(result) else "ok"
+        return f"ok: value {text}"  # A bare number would look like a status code.
+    return f"ok: {text}" if text else "ok"
 
 
 def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
@@ -119,10 +132,11 @@ def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
             case ["r", key, _]:
                 clauses.append(f"read key {_value_text(key)}")
             case [f, key, value] if not is_answer:
-                clauses.append(
-                    f"{'write' if f == 'w' else _value_text(f)} {_value_text(value)} to key {_value_text(key)}"
-                )
-    return ", ".join(clauses) + (", ..." if clauses and len(steps) > MAX_ITEMS else "")
+                verb = "write" if f == "w" else _value_text(f)
+                clauses.append(f"{verb} {_value_text(value)} to key {_value_text(key)}")
+    if clauses and len(steps) > MAX_ITEMS:
+        clauses.append("...")
+    return ", ".join(clauses)
 
 
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
@@ -190,4 +204,6 @@ def _whole_items(items: list[str]) -> str:
     shown = items[:MAX_ITEMS]
     while len(shown) > 1 and len(" ".join(shown)) > MAX_VALUE_CHARS:
         shown.pop()
-    return " ".join(shown) + (f" and {len(items) - len(shown)} more" if len(shown) < len(items) else "")
+    if len(shown) < len(items):
+        shown.append(f"and {len(items) - len(shown)} more")
+    return " ".join(shown)
