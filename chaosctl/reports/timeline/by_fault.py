@@ -88,8 +88,9 @@ class FaultSummary:
     @property
     def length_text(self) -> str:
         """How long its faults were active, or nothing for an instant."""
-        text = f"{(max(fault.end_ns for fault in self.faults) - self.start_ns) / NS_PER_S:.1f} s"
-        return "" if text == "0.0 s" else text
+        end_ns = max(fault.end_ns for fault in self.faults)
+        seconds = round((end_ns - self.start_ns) / NS_PER_S, 1)
+        return f"{seconds:.1f} s" if seconds else ""
 
     @property
     def served_share(self) -> float | None:
@@ -132,12 +133,15 @@ class FaultTimeline(NamedTuple):
 
     def times_ns(self) -> list[int]:
         """Return the times of all details, those of the opened entries first."""
-        details = [detail for entry in [*self.opened, *self.shown] for detail in entry.details]
+        details = []
+        for entry in [*self.opened, *self.shown]:
+            details += entry.details
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
     def table(self, recording: Recording, limit: int = MAX_ENTRIES + 1) -> list[StepRow]:
         """Return headings, and a row for each entry, or for the worst ones if there are more than `limit`."""
-        outages, takeovers = outages_of(recording), {each.fault.row.occurrence for each in leader_failures(recording)}
+        outages = outages_of(recording)
+        takeovers = {each.fault.row.occurrence for each in leader_failures(recording)}
 
         def badness(each: FaultSummary) -> tuple[bool, bool, int, bool, float]:
             gaps = outages.of_faults(each.faults)
@@ -145,10 +149,13 @@ class FaultTimeline(NamedTuple):
             is_takeover = each.faults[-1].row.occurrence in takeovers
             return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
 
-        worst = sorted(sorted(self.shown, key=badness, reverse=True)[:limit], key=attrgetter("number"))
-        rows = [each.row._replace(effect=join_nonempty("; ", each.row.effect, each.lost_text)) for each in worst]
-        more = self.left_out + len(self.shown) - len(worst)
-        return [step_headings(recording), *rows, *([StepRow(f"... {more} more", "", "", "")] if more else [])]
+        worst = sorted(self.shown, key=badness, reverse=True)[:limit]
+        rows = [step_headings(recording)]
+        for entry in sorted(worst, key=attrgetter("number")):
+            rows.append(entry.row._replace(effect=join_nonempty("; ", entry.row.effect, entry.lost_text)))
+        if more := self.left_out + len(self.shown) - len(worst):
+            rows.append(StepRow(f"... {more} more", "", "", ""))
+        return rows
 
 
 def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
@@ -161,40 +168,32 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     ineffective = ineffective_faults(recording)
     entries = []
     groups = _groups(recording)
-    for number, (faults, until_ns, step) in enumerate(groups, 1):
-        is_blamed = any(fault.row.occurrence in blamed for fault in faults)
-        if number <= MAX_ENTRIES or is_blamed:
-            start_ns = faults[0].start_ns
-            gave_up = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
-            row = step_row(recording, step) if step else _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
-            if all(fault.row.name in ineffective for fault in faults):
-                row = row._replace(recovery="not tried: no effect")
-            calls = calls_between(recording, start_ns, until_ns)
-            is_bad = not has_recovered(recording, step) if step else gave_up
-            entries.append(FaultSummary(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
+    for number, group in enumerate(groups, 1):
+        is_blamed = any(fault.row.occurrence in blamed for fault in group.faults)
+        if number > MAX_ENTRIES and not is_blamed:
+            continue
+        entry = _summarize(recording, number, group, is_blamed=is_blamed)
+        if all(fault.row.name in ineffective for fault in group.faults):
+            entry.row = entry.row._replace(recovery="not tried: no effect")
+        entries.append(entry)
 
-    # Place 0 is the time before the first fault, and the last place is the time after the run.
+    # Bisecting these times gives the number of an entry: 0 before the first fault, and one too many after the run.
     starts_ns = [group.faults[0].start_ns for group in groups]
-    starts_ns.append(max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns) + 1)
-    details: defaultdict[int, list[Detail]] = defaultdict(list)
-    for fact in facts_of(run):
-        if not fact.is_summed_up:
-            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
-    for lines in details.values():
-        if rest := lines[MAX_DETAILS:]:
-            lines[MAX_DETAILS:] = [
-                Detail(rest[0].time_ns, f"{len(rest)} more facts, which `chaosctl report --all` lists")
-            ]
+    end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
+    starts_ns.append(end_ns + 1)
+
+    details = _facts_by_entry(run, starts_ns)
     lost_ns: defaultdict[int, list[int]] = defaultdict(list)
     for time_ns in _lost_times_ns(run):
         lost_ns[bisect_right(starts_ns, time_ns)].append(time_ns)
     for harm in [*map(_lost_detail, lost_ns.values()), *_evidence(run)]:
         details[bisect_right(starts_ns, harm.time_ns)].append(harm)
     for lines in details.values():
-        lines.sort(key=lambda detail: detail.time_ns)
+        lines.sort(key=attrgetter("time_ns"))
 
     for entry in entries:
-        entry.details, entry.lost_count = details[entry.number], len(lost_ns[entry.number])
+        entry.details = details[entry.number]
+        entry.lost_count = len(lost_ns[entry.number])
     return FaultTimeline(details[0], entries, len(groups) - len(entries), details[len(starts_ns)])
 
 
@@ -211,10 +210,41 @@ def _groups(recording: Recording) -> list[_Group]:
     phases = Phases.of(recording)
     groups = [_Group(step.faults, step.end.time, step) for step in recorded_steps(recording)]
     starts_ns = [fault.start_ns for fault in phases.faults]
-    for fault in phases.faults[sum(len(group.faults) for group in groups) :]:
+    count_in_steps = sum(len(group.faults) for group in groups)
+    for fault in phases.faults[count_in_steps:]:
+        # Its operations count until the first fault that starts once it is over.
         following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
-        groups.append(_Group([fault], starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1))
+        until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
+        groups.append(_Group([fault], until_ns))
     return groups
+
+
+def _summarize(recording: Recording, number: int, group: _Group, *, is_blamed: bool) -> FaultSummary:
+    """Return the entry for a group of faults, still without its details."""
+    faults, until_ns, step = group
+    start_ns = faults[0].start_ns
+    if step:
+        has_failed = not has_recovered(recording, step)
+        row = step_row(recording, step)
+    else:
+        has_failed = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
+        row = _timed_row(recording, faults[0], until_ns, gave_up=has_failed)
+    calls = calls_between(recording, start_ns, until_ns)
+    action = _action(recording, faults)
+    return FaultSummary(number, faults, row, action, calls, is_blamed, has_failed_to_recover=has_failed)
+
+
+def _facts_by_entry(run: StoredRun, starts_ns: Sequence[int]) -> defaultdict[int, list[Detail]]:
+    """Return the facts that the counts do not tell already, by the number of their entry."""
+    details: defaultdict[int, list[Detail]] = defaultdict(list)
+    for fact in facts_of(run):
+        if not fact.is_summed_up:
+            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
+    for lines in details.values():
+        if len(lines) > MAX_DETAILS:
+            text = f"{len(lines) - MAX_DETAILS} more facts, which `chaosctl report --all` lists"
+            lines[MAX_DETAILS:] = [Detail(lines[MAX_DETAILS].time_ns, text)]
+    return details
 
 
 def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
@@ -229,16 +259,20 @@ def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_
 def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     """Return "messages from n1 to n2 are held back; meanwhile n1 (leader) crashes"."""
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
-    return "; meanwhile ".join(
-        fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
-        + (", which affects nothing" if fault.row.occurrence in ineffective else "")
-        for fault in faults
-    )
+    clauses = []
+    for fault in faults:
+        clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+        if fault.row.occurrence in ineffective:
+            clause += ", which affects nothing"
+        clauses.append(clause)
+    return "; meanwhile ".join(clauses)
 
 
 def _lost_times_ns(run: StoredRun) -> list[int]:
     measured = overall_value(run, "lost-writes")
-    return sorted(write.time_ns for write in lost_writes(run.recording).writes) if measured and measured.value else []
+    if measured is None or not measured.value:
+        return []
+    return sorted(write.time_ns for write in lost_writes(run.recording).writes)
 
 
 def _lost_detail(times_ns: Sequence[int]) -> Detail:
@@ -252,9 +286,15 @@ def _evidence(run: StoredRun) -> Iterator[Detail]:
     """Yield each failure where its evidence ends, and the operations that led to the first one."""
     for position, (name, check) in enumerate(failed_checks(run).items()):
         timed = sorted((each for each in check.evidence if each.time_ns is not None), key=attrgetter("time_ns"))
-        cited = [] if position else [finding for finding in timed[:-1] if finding.operations]
-        for finding in cited[-MAX_FINDINGS:]:
-            yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
-        time_ns = timed[-1].time_ns if timed else check.overdue.until_ns if check.overdue else None
+        if position == 0:
+            cited = [finding for finding in timed[:-1] if finding.operations]
+            for finding in cited[-MAX_FINDINGS:]:
+                yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
+
+        time_ns = None
+        if timed:
+            time_ns = timed[-1].time_ns
+        elif check.overdue:
+            time_ns = check.overdue.until_ns
         if time_ns is not None:
             yield Detail(time_ns, printable(f"{name}: {check.why}"), is_harm=True)

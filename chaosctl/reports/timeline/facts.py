@@ -61,7 +61,7 @@ class Fact(NamedTuple):
     event: str = ""
     """The name of the event that it reports, which a key step may tell instead."""
     is_summed_up: bool = False
-    """Whether the counts of a fault's `FaultSummary` tell the same, and more clearly."""
+    """Whether the counts of a `FaultSummary` tell the same, and more clearly."""
 
 
 def facts_of(run: StoredRun) -> list[Fact]:
@@ -69,9 +69,10 @@ def facts_of(run: StoredRun) -> list[Fact]:
     recording = run.recording
     if recording.info.is_counterexample:
         return []
-    is_uneventful = not (milestones_of(recording) or any(row.phase == "applied" for row in recording.faults))
-    facts = [
-        *([Fact(0, "no fault starts in this run", is_detail=True)] if is_uneventful else []),
+    facts = []
+    if not milestones_of(recording) and not _fault_starts(recording):
+        facts.append(Fact(0, "no fault starts in this run", is_detail=True))
+    facts += [
         *facts_about_nodes(recording),
         *(Fact(change.time_ns, change.text) for change in failed_changes(recording)),
         *_overloads(recording),
@@ -90,9 +91,8 @@ def facts_about_nodes(recording: Recording) -> Iterator[Fact]:
     yield from _leaders(recording)
     for change in committed_changes(recording):
         verb = "added" if change.command == "add" else "removed"
-        yield Fact(
-            change.time_ns, f"{change.node} is {verb}: the members are {', '.join(change.members)}", (change.node,)
-        )
+        members = ", ".join(change.members)
+        yield Fact(change.time_ns, f"{change.node} is {verb}: the members are {members}", (change.node,))
     for each in milestones_of(recording):
         yield Fact(each.time_ns, each.text, each.nodes, is_detail=bool(each.name), event=each.name)
 
@@ -107,7 +107,7 @@ def fact_rows(run: StoredRun, facts: list[Fact], limit: int = MAX_FACTS) -> list
 
 def _faults(recording: Recording) -> Iterator[Fact]:
     """Yield the start of each fault, and its end unless it took no time."""
-    starts = {row.occurrence: row for row in recording.faults if row.phase == "applied"}
+    starts = {row.occurrence: row for row in _fault_starts(recording)}
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if row.fault.message_limit()})
 
@@ -120,18 +120,31 @@ def _faults(recording: Recording) -> Iterator[Fact]:
             else:
                 time_ns = max(row.time, first_hits_ns.get(row.occurrence, row.time))
                 text = fault_clause(row, recording.info.nodes, roles_at(recording, time_ns))
-                yield Fact(
-                    time_ns, text, _stopped_nodes(row), "pause" if row.fault.stops_node_as == "paused" else "fault"
-                )
-        elif row.phase == "healed" and (start := starts.get(row.occurrence)):
+                kind: NoteKind = "pause" if row.fault.stops_node_as == "paused" else "fault"
+                yield Fact(time_ns, text, _stopped_nodes(row), kind)
+        elif row.phase == "healed" and row.occurrence in starts:
+            start = starts[row.occurrence]
             active.subtract((row.fault.stops_node_as, node) for node in start.targets)
-            has_lasted = row.time > start.time and not start.fault.message_limit()
-            if row.occurrence not in ineffective and (has_lasted or row.fault.stops_node_as == "down"):
-                is_ours = row.is_cut_short and row.time <= start.resume_ns
-                text = _describe_end(start, active, is_ours=is_ours, is_complete=recording.complete)
-                yield Fact(min(row.time, start.resume_ns), text, _stopped_nodes(start), "recovery")
-                if start.resume_ns < row.time:
-                    yield Fact(row.time, f"the isolation of {name_nodes(start.targets)} ends")
+            if row.occurrence not in ineffective:
+                yield from _fault_end(recording, start, row, active)
+
+
+def _fault_starts(recording: Recording) -> list[FaultRow]:
+    return [row for row in recording.faults if row.phase == "applied"]
+
+
+def _fault_end(
+    recording: Recording, start: FaultRow, end: FaultRow, active: Counter[tuple[str, str]]
+) -> Iterator[Fact]:
+    has_lasted = end.time > start.time and not start.fault.message_limit()
+    if not has_lasted and end.fault.stops_node_as != "down":  # A restart is news even if it follows at once.
+        return
+    stays_isolated = start.resume_ns < end.time  # Its nodes resume first, and can reach the others only later.
+    is_ours = end.is_cut_short and not stays_isolated
+    text = _describe_end(start, active, is_ours=is_ours, is_complete=recording.complete)
+    yield Fact(min(end.time, start.resume_ns), text, _stopped_nodes(start), "recovery")
+    if stays_isolated:
+        yield Fact(end.time, f"the isolation of {name_nodes(start.targets)} ends")
 
 
 def _stopped_nodes(row: FaultRow) -> tuple[str, ...]:
@@ -150,10 +163,10 @@ def roles_at(recording: Recording, time_ns: int) -> dict[str, str]:
     """
     info = recording.info
     special = {role: nodes for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)}
-    roles = {
-        node: " and ".join(role for role, nodes in special.items() if node in nodes and not node.startswith(role))
-        for node in info.nodes
-    }
+    roles = {}
+    for node in info.nodes:
+        own = [role for role, nodes in special.items() if node in nodes]
+        roles[node] = " and ".join(role for role in own if not node.startswith(role))
     if term := leader_at(terms_of(recording), time_ns):
         roles[term.node] = "leader"
     return {node: join_nonempty(" in ", role, info.region_of(node)) for node, role in roles.items()}
@@ -161,14 +174,18 @@ def roles_at(recording: Recording, time_ns: int) -> dict[str, str]:
 
 def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int]:
     """Return when the first message that each of these faults hit was sent. A fault may wait long for its message."""
+    if not occurrences:  # The log of messages is long, so it is read only if needed.
+        return {}
     message_ids: dict[int, int] = {}
-    for row in recording.messages() if occurrences else ():
+    for row in recording.messages():
         for occurrence in occurrences.intersection(row.faults):
             message_ids.setdefault(occurrence, row.id)
+    if not message_ids:
+        return {}
+
     # The row that names a fault is that of the arrival, which a delay has moved.
     wanted = set(message_ids.values())
-    rows = recording.messages() if wanted else ()
-    sent_ns = {row.id: row.time for row in rows if row.id in wanted and row.status == "sent"}
+    sent_ns = {row.id: row.time for row in recording.messages() if row.id in wanted and row.status == "sent"}
     return {occurrence: sent_ns[number] for occurrence, number in message_ids.items() if number in sent_ns}
 
 
@@ -205,27 +222,38 @@ def _exits(recording: Recording) -> Iterator[Fact]:
 
 
 def _leaders(recording: Recording) -> Iterator[Fact]:
-    """Yield the start of every term, and its end if the leader stepped down or fell silent."""
-    event = recording.info.stepped_down_event
-    resignations = {(row.node, row.time) for row in node_events(recording, event)} if event else set()
-    first_fault_ns = min((row.time for row in recording.faults if row.phase == "applied"), default=0)
+    """Yield the start of every term, its end if the leader stepped down or fell silent, and when terms overlap."""
+    resignations = set()
+    if recording.info.stepped_down_event:
+        resignations = {(row.node, row.time) for row in node_events(recording, recording.info.stepped_down_event)}
+    first_fault_ns = min((row.time for row in _fault_starts(recording)), default=0)
     takeover = next((term for term in terms_of(recording) if term.start_ns >= first_fault_ns), None)
-    shortest_ns = 0 if polling_precision_ns(recording) else MIN_OVERLAP_S * NS_PER_S
-    overlaps = [each for each in overlaps_of(recording) if each.end_ns - each.start_ns >= shortest_ns]
+    overlaps = list(_overlapping_leaders(recording))
+
     for term in terms_of(recording):
         leader = name_nodes([term.node], {term.node: recording.info.region_of(term.node)})
         text = f"{leader} leads (term {term.term})" if term.term else f"{leader} leads"
-        is_detail = term != takeover or any(overlap.start_ns == term.start_ns for overlap in overlaps)
+        # A first screen needs only the first leader after a fault, and not even that if an overlap tells of it.
+        is_detail = term != takeover or any(overlap.time_ns == term.start_ns for overlap in overlaps)
         yield Fact(term.start_ns, text, (term.node,), "leads", is_detail)
-        if (silent_ns := known_until_ns(recording, term)) < term.end_ns:
+        silent_ns = known_until_ns(recording, term)
+        if silent_ns < term.end_ns:
             yield Fact(silent_ns, f"{term.node} no longer answers whether it leads")
         if (term.node, term.end_ns) in resignations:
             is_later = takeover is not None and term.end_ns > takeover.start_ns
             yield Fact(term.end_ns, f"{term.node} steps down", (term.node,), "steps-down", is_detail=is_later)
-    for start_ns, end_ns, (old_leader, *successors) in overlaps:
+    yield from overlaps
+
+
+def _overlapping_leaders(recording: Recording) -> Iterator[Fact]:
+    is_polled = bool(polling_precision_ns(recording))
+    shortest_ns = 0 if is_polled else MIN_OVERLAP_S * NS_PER_S
+    for start_ns, end_ns, (old_leader, *successors) in overlaps_of(recording):
+        if end_ns - start_ns < shortest_ns:
+            continue
         length = time_text(end_ns - start_ns)
         others = name_nodes(successors)
-        if polling_precision_ns(recording):
+        if is_polled:
             yield Fact(start_ns, f"{old_leader} goes on claiming to lead beside {others} for {length}")
         else:  # A node of a pattern also counts while it is paused, when it claims nothing.
             leaders = f"{old_leader} and {others} both" if len(successors) == 1 else "several nodes"

@@ -77,14 +77,17 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
         wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
-    facts = [fact for fact in all_facts if fact.event not in told_events]
-    notes = [
-        Note(time_ns=fact.time_ns, lifelines=tuple(sorted(names & set(fact.nodes))), text=fact.text, kind=fact.kind)
-        for fact in facts
-    ]
-    diagram = replace(whole, lifelines=lifelines, steps=[*whole.key_steps, *notes], wall=wall)
+    steps = list(whole.key_steps)
+    details = set()
+    for fact in all_facts:
+        if fact.event in told_events:
+            continue
+        shown_nodes = tuple(sorted(names.intersection(fact.nodes)))
+        steps.append(Note(time_ns=fact.time_ns, lifelines=shown_nodes, text=fact.text, kind=fact.kind))
+        if fact.is_detail:
+            details.add((fact.time_ns, fact.text))
 
-    details = {(fact.time_ns, fact.text) for fact in facts if fact.is_detail}
+    diagram = replace(whole, lifelines=lifelines, steps=steps, wall=wall)
     return Outline(diagram, list(_lines(diagram, details)))
 
 
@@ -95,7 +98,8 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
     lost_label = ""  # Of the row before, if that was a lost message.
     for row in diagram.rows(limit=len(diagram.steps)):
         step = row.step
-        lost_before, lost_label = lost_label, step.label if isinstance(step, Arrow) and step.is_lost_to_all else ""
+        lost_before = lost_label
+        lost_label = step.label if isinstance(step, Arrow) and step.is_lost_to_all else ""
         need = Need.STEP if step.topic in topics else Need.FIRST_STEP
         topics.add(step.topic)
         if isinstance(step, Arrow):
@@ -114,8 +118,12 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
 
 def _arrow_text(arrow: Arrow, *, is_repeat: bool) -> str:
     """Return the label with what became of the message, such as "(again, lost 2 times)"."""
-    fate = join_nonempty(" ", "lost" if arrow.is_lost_to_all else "", f"{arrow.times} times" if arrow.times > 1 else "")
-    remarks = join_nonempty(", ", arrow.remark or ("again" if is_repeat else ""), fate)
+    remark = arrow.remark
+    if is_repeat and not remark:
+        remark = "again"
+    lost = "lost" if arrow.is_lost_to_all else ""
+    times = f"{arrow.times} times" if arrow.times > 1 else ""
+    remarks = join_nonempty(", ", remark, join_nonempty(" ", lost, times))
     return f"{arrow.label} ({remarks})" if remarks else arrow.label
 
 
