@@ -105,7 +105,7 @@ class Fault(FaultTable):
         """Return what a diagram notes beside a message with this label that the fault has hit."""
         return self.kind
 
-    def is_aimed_at_messages(self, hit: Hit) -> bool:
+    def targets_certain_messages(self, hit: Hit) -> bool:
         """Return whether it hits only certain messages, which the user therefore expects to be sent."""
         return False
 

@@ -226,7 +226,7 @@ class LinkFault(Fault):
         ends = [*hit.regions, *hit.targets]
         return f" from and to {names.of(ends)}" if ends else ""
 
-    def is_aimed_at_messages(self, hit: Hit) -> bool:
+    def targets_certain_messages(self, hit: Hit) -> bool:
         return self.selects_messages or bool(hit.label)
 
     def single_messages(self) -> Match | None:

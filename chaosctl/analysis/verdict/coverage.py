@@ -299,7 +299,7 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
         # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
-        return not rows[0].fault.is_aimed_at_messages(rows[0])
+        return not rows[0].fault.targets_certain_messages(rows[0])
     applied = [row for row in rows if row.phase == "applied"]
     if isinstance(rows[0].fault, Crash):
         return any(nodes_down_at(recording, row.time) for row in applied)

@@ -23,8 +23,8 @@ from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.notes import Notes
-from chaosctl.reports.sequence.scene import Scene
 from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step, join
 from chaosctl.reports.sequence.threads import (
     MAX_TOTAL_ROWS,
@@ -181,7 +181,7 @@ class _Steps:
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
         self._calls, self._clients = _calls_by_row(recording), _clients(recording)
-        self._notes = Notes(recording, Scene(-END_OF_TIME, END_OF_TIME, [], entries=entries))
+        self._notes = Notes(recording, Excerpt(-END_OF_TIME, END_OF_TIME, [], entries=entries))
 
         messages = []
         operation_by_id = {}

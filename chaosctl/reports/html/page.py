@@ -86,10 +86,10 @@ def _run_page(run: StoredRun) -> str:
     summary = summary_of(run)
     has_true_times = not run.recording.info.is_counterexample
 
-    episodes = summary.episodes
+    fault_timeline = summary.fault_timeline
     timeline = []
-    if episodes:
-        times_ns = episodes.times_ns()
+    if fault_timeline:
+        times_ns = fault_timeline.times_ns()
     else:
         facts = summary.outline.as_facts() if summary.outline else summary.facts
         times_ns = [fact.time_ns for fact in facts]
@@ -112,14 +112,14 @@ def _run_page(run: StoredRun) -> str:
         summary=summary,
         timeline=timeline,
         diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
-        episodes=episodes,
+        fault_timeline=fault_timeline,
         headings=step_headings(run.recording),
         time_text=time_text,
         tables=tables,
         unserved=unserved,
         symbols=UNICODE,
         scale=scale,
-        bands=fault_bands(phases, scale, episodes),
+        bands=fault_bands(phases, scale, fault_timeline),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
         operations=operations,
         has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,

@@ -1,4 +1,4 @@
-"""Turns the faults and events of a scene into notes.
+"""Turns the faults and events of an excerpt into notes.
 
 a crash, pause or stall    a note on its nodes where it begins, and one where it ends
 another fault              the same, but across all lifelines
@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.sequence.scene import Scene
+from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words
@@ -31,50 +31,34 @@ MAX_LOCAL_COMMIT_ENTRIES = 4
 class Notes:
     """Draws what happens to nodes, and what they report."""
 
-    def __init__(self, recording: Recording, scene: Scene) -> None:
+    def __init__(self, recording: Recording, excerpt: Excerpt) -> None:
         self._info = recording.info
-        self._scene = scene
+        self._excerpt = excerpt
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: duration is over)" if recording.complete else " (by chaosctl)"
-        self._event_counts = Counter(event.name for event in scene.events)
+        self._event_counts = Counter(event.name for event in excerpt.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
         """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
-        scene, fault = self._scene, self._faults.get(row.occurrence)
+        excerpt, fault = self._excerpt, self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
-        is_of_scene = fault in scene.faults and row.time <= max(scene.end_ns, scene.evidence.last_ns)
-        if not is_of_scene and not scene.spans(row.time):
+        is_of_excerpt = fault in excerpt.faults and row.time <= max(excerpt.end_ns, excerpt.evidence.last_ns)
+        if not is_of_excerpt and not excerpt.spans(row.time):
             return
 
-        rank = Rank.ESSENTIAL if is_of_scene else Rank.TURN
-        is_start = row.phase == "applied"
-        targets = tuple(fault.row.targets)
-        by_whom = self._by_chaosctl if row.is_cut_short else ""
-        # It hits only certain messages, and their arrows show that.
-        is_aimed = row.fault.is_aimed_at_messages(fault.row)
-        if (style := row.fault.lifeline_notes) and set(targets).issubset(self._info.nodes):
-            if is_start:
-                text = printable(style.start_words + circumstances_of(row, [event.row for event in scene.events]))
-                yield Note(time_ns=row.time, lifelines=targets, text=text, kind=style.sign, rank=rank)
-            else:
-                text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
-                text += by_whom
-                yield Note(time_ns=row.time, lifelines=targets, text=text, kind="recovery", rank=rank)
-        elif is_start:
-            text = describe_fault(row, self._info.nodes)
-            is_optional = is_aimed and not scene.shows_each_fault  # Its arrows may get no row.
-            yield Note(time_ns=row.time, text=text, kind="fault", rank=Rank.REPEAT if is_optional else rank)
-        elif not is_aimed and not row.fault.is_instant and row.fault.target_kinds():
-            text = printable(f"{row.fault.noun_phrase()} {row.fault.end_verb}{by_whom}")
-            yield Note(time_ns=row.time, text=text[0].upper() + text[1:], kind="recovery", rank=rank)
+        rank = Rank.ESSENTIAL if is_of_excerpt else Rank.TURN
+        if row.phase == "applied":
+            yield self._start_note(row, fault, rank)
+        elif note := self._end_note(row, fault, rank):
+            yield note
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
         """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
         row = event.row
         if row.role == RUNNER:
-            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._scene.spans(row.time):
+            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
                 text = "exits on its own"
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=Rank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
@@ -83,24 +67,53 @@ class Notes:
                 lifelines=(row.node,),
                 text=event_words(row, self._info),
                 kind=event_kind(row, self._info),
-                is_evidence=row.id in self._scene.evidence.events,
+                is_evidence=row.id in self._excerpt.evidence.events,
                 rank=rank,
                 topic=event.name,
                 transaction=work_id(self._info, row.fields),
             )
 
+    def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note:
+        style = row.fault.lifeline_notes
+        if style and self._hits_only_nodes(fault):
+            events = [event.row for event in self._excerpt.events]
+            text = printable(style.start_words + circumstances_of(row, events))
+            return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
+
+        if row.fault.targets_certain_messages(fault.row) and not self._excerpt.shows_each_fault:
+            rank = Rank.REPEAT  # The arrows of these messages show the fault, provided that they get a row.
+        return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
+
+    def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note | None:
+        by_whom = self._by_chaosctl if row.is_cut_short else ""
+        style = row.fault.lifeline_notes
+        if style and self._hits_only_nodes(fault):
+            text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
+            text += by_whom
+            return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind="recovery", rank=rank)
+
+        if row.fault.targets_certain_messages(fault.row) or row.fault.is_instant or not row.fault.target_kinds():
+            return None
+        subject = row.fault.noun_phrase()
+        text = printable(f"{subject[0].upper()}{subject[1:]} {row.fault.end_verb}{by_whom}")
+        return Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
+
+    def _hits_only_nodes(self, fault: FaultPeriod) -> bool:
+        return set(fault.row.targets).issubset(self._info.nodes)
+
     def _event_rank(self, event: Emitted) -> Rank | None:
         """Return the rank of a node's event, or None if it is not shown."""
-        row, scene = event.row, self._scene
-        if row.id in scene.evidence.events:
+        row, excerpt = event.row, self._excerpt
+        if row.id in excerpt.evidence.events:
             return Rank.ESSENTIAL
-        follows_itself = row.fields.get("leader") == row.node  # The note would say "n4 follows n4".
-        if event not in scene.actions or row.event not in scene.shown_events:
+        if event not in excerpt.actions or row.event not in excerpt.shown_events:
             return None
-        if event_kind(row, self._info) != "event" or event in scene.milestone_events:
+        if event_kind(row, self._info) != "event" or event in excerpt.milestone_events:
             return Rank.TURN
+        if row.fields.get("leader") == row.node:  # The note would say "n4 follows n4".
+            return None
         is_rare = self._event_counts[event.name] <= len(self._info.nodes)
-        return None if follows_itself else Rank.CLUE if is_rare else Rank.STEP
+        return Rank.CLUE if is_rare else Rank.STEP
 
 
 def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
@@ -112,9 +125,11 @@ def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
 
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
     """Return whether an event is the decision or the preparation of a local transaction. Its commit says it all."""
+    if row.event not in ("decided", "prepared"):
+        return False
     commits = [entry.row for entry in following if isinstance(entry, Emitted) and entry.row.event == "committed"]
-    return row.event in ("decided", "prepared") and any(
-        (commit.node, commit.fields.get("gid")) == (row.node, row.fields.get("gid"))
-        and commit.time - row.time < MAX_LOCAL_COMMIT_NS
-        for commit in commits
-    )
+    for commit in commits:
+        is_same_transaction = commit.node == row.node and commit.fields.get("gid") == row.fields.get("gid")
+        if is_same_transaction and commit.time - row.time < MAX_LOCAL_COMMIT_NS:
+            return True
+    return False

@@ -18,7 +18,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.scene import scene_of_failure
+from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 from chaosctl.reports.sequence.words import request_words
 
 MAX_FAULTS_OF_LOSS = 3
@@ -41,7 +41,7 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     lost = lost_operations(run)
     if lost and (losses := main_losses(recording)):
         write, read, faults = losses[0]
-        cited = scene_of_failure(recording, check).calls
+        cited = excerpt_of_failure(recording, check).calls
         # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
         is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
         if lost.isdisjoint(cited) or is_cited_late:
@@ -64,10 +64,14 @@ def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> 
 
 
 def _last_failure(recording: Recording) -> Evidence | None:
-    for outage in events_of(recording, NotRecovered)[:1]:
-        for worst in sorted(outage.unserved, key=lambda operation: not operation.is_required)[:1]:
-            for call in reversed(calls_of(recording, worst.kind)):
-                is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
-                if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
-                    return Evidence("", operations=(call.invoked.index,))
+    """Cite the last failed attempt at an operation that the system never served again, preferably a required one."""
+    outages = events_of(recording, NotRecovered)
+    if not outages or not outages[0].unserved:
+        return None
+    outage = outages[0]
+    worst = max(outage.unserved, key=lambda operation: operation.is_required)
+    for call in reversed(calls_of(recording, worst.kind)):
+        is_attempt = call.node == worst.node and outage.since_ns <= call.ended_ns <= outage.until_ns
+        if is_attempt and call.outcome != "ok" and call.error != NOT_SENT:
+            return Evidence("", operations=(call.invoked.index,))
     return None

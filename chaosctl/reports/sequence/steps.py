@@ -32,7 +32,7 @@ class Rank(IntEnum):
     TURN = 1
     """A turning point: a change of leader, or a client's request or answer."""
     CLUE = 2
-    """A message that a fault aimed at, a commit, or a rare event."""
+    """A message that a fault targeted, a commit, or a rare event."""
     STEP = 3
     REPEAT = 4
     """Like earlier steps."""
@@ -91,7 +91,11 @@ class Arrow(_Step):
     @property
     def text(self) -> str:
         """The label with the remarks."""
-        remarks = [text for text in (self.remark, f"{self.times} times" if self.times > 1 else "") if text]
+        remarks = []
+        if self.remark:
+            remarks.append(self.remark)
+        if self.times > 1:
+            remarks.append(f"{self.times} times")
         return f"{self.label} ({', '.join(remarks)})" if remarks else self.label
 
 

@@ -82,8 +82,8 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
             steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
             return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
 
-    if (episodes := summary.episodes) and len(episodes.shown) > MIN_TIMELINE_ROWS:
-        return Group("", parts.steps_table(episodes.table(summary.run.recording, limit)), "")
+    if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:
+        return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit)), "")
 
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
     facts = []

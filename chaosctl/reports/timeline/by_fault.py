@@ -1,9 +1,9 @@
-"""The timeline of a service, with one *episode* for each step of its plan, or for each fault if they are timed.
+"""The timeline of a service, with one entry for each step of its plan, or for each fault if they are timed.
 
     5  isolate-n1   9.1 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.3 s
 
 A default plan has 20 faults, and so about a hundred facts (facts.py), in which a reader cannot find the one fault that
-matters. An episode sums up its fault, and keeps the facts and the evidence of that time as details.
+matters. An entry sums up its fault, and keeps the facts and the evidence of that time as details.
 All text is printable, but not yet escaped for HTML or Markdown.
 """
 
@@ -44,18 +44,18 @@ from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
-MAX_EPISODES = 100
+MAX_ENTRIES = 100
 """A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
 
 MIN_FOLDED = 6
-"""Fewer episodes take too little room to be worth a click."""
+"""Fewer entries take too little room to be worth a click."""
 
 MAX_DETAILS = 40
-"""Facts of one episode."""
+"""Facts of one entry."""
 
 
 class Detail(NamedTuple):
-    """A line of an episode."""
+    """A line of an entry."""
 
     time_ns: int
     text: str
@@ -64,7 +64,7 @@ class Detail(NamedTuple):
 
 
 @dataclass(eq=False)
-class Episode:
+class FaultSummary:
     """One fault or a pair, and all that happened until the next."""
 
     number: int
@@ -88,8 +88,9 @@ class Episode:
     @property
     def length_text(self) -> str:
         """How long its faults were active, or nothing for an instant."""
-        text = f"{(max(fault.end_ns for fault in self.faults) - self.start_ns) / NS_PER_S:.1f} s"
-        return "" if text == "0.0 s" else text
+        end_ns = max(fault.end_ns for fault in self.faults)
+        seconds = round((end_ns - self.start_ns) / NS_PER_S, 1)
+        return f"{seconds:.1f} s" if seconds else ""
 
     @property
     def served_share(self) -> float | None:
@@ -109,49 +110,55 @@ class Episode:
         return [(printable(home), results_text(calls)) for home, calls in sorted(by_home.items())]
 
 
-class Episodes(NamedTuple):
-    """The episodes of a run, and the details that belong to none."""
+class FaultTimeline(NamedTuple):
+    """The entries of a run, and the details that belong to none."""
 
     before: list[Detail]
-    shown: list[Episode]
+    shown: list[FaultSummary]
     left_out: int
     after: list[Detail]
     """From the time after `duration`, when chaosctl reads what the system has kept."""
 
     @property
-    def opened(self) -> list[Episode]:
+    def opened(self) -> list[FaultSummary]:
         """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
-        first_loss = next((episode for episode in self.shown if episode.lost_count), None)
+        first_loss = next((entry for entry in self.shown if entry.lost_count), None)
         return [each for each in self.shown if each.is_blamed or each is first_loss or len(self.shown) == 1]
 
     @property
-    def folded(self) -> list[Episode]:
+    def folded(self) -> list[FaultSummary]:
         """The first ones, if so many come before those that matter that a page would hide these below its fold."""
         count = self.shown.index(self.opened[0]) - 1 if self.opened else 0
         return self.shown[:count] if count >= MIN_FOLDED else []
 
     def times_ns(self) -> list[int]:
-        """Return the times of all details, those of the opened episodes first."""
-        details = [detail for episode in [*self.opened, *self.shown] for detail in episode.details]
+        """Return the times of all details, those of the opened entries first."""
+        details = []
+        for entry in [*self.opened, *self.shown]:
+            details += entry.details
         return list(dict.fromkeys(detail.time_ns for detail in [*details, *self.before, *self.after]))
 
-    def table(self, recording: Recording, limit: int = MAX_EPISODES + 1) -> list[StepRow]:
-        """Return headings, and a row for each episode, or for the worst ones if there are more than `limit`."""
-        outages, takeovers = outages_of(recording), {each.fault.row.occurrence for each in leader_failures(recording)}
+    def table(self, recording: Recording, limit: int = MAX_ENTRIES + 1) -> list[StepRow]:
+        """Return headings, and a row for each entry, or for the worst ones if there are more than `limit`."""
+        outages = outages_of(recording)
+        takeovers = {each.fault.row.occurrence for each in leader_failures(recording)}
 
-        def badness(each: Episode) -> tuple[bool, bool, int, bool, float]:
+        def badness(each: FaultSummary) -> tuple[bool, bool, int, bool, float]:
             gaps = outages.of_faults(each.faults)
             down_s = max((gap.seconds for gap in gaps), default=0)
             is_takeover = each.faults[-1].row.occurrence in takeovers
             return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
 
-        worst = sorted(sorted(self.shown, key=badness, reverse=True)[:limit], key=attrgetter("number"))
-        rows = [each.row._replace(effect=join_nonempty("; ", each.row.effect, each.lost_text)) for each in worst]
-        more = self.left_out + len(self.shown) - len(worst)
-        return [step_headings(recording), *rows, *([StepRow(f"... {more} more", "", "", "")] if more else [])]
+        worst = sorted(self.shown, key=badness, reverse=True)[:limit]
+        rows = [step_headings(recording)]
+        for entry in sorted(worst, key=attrgetter("number")):
+            rows.append(entry.row._replace(effect=join_nonempty("; ", entry.row.effect, entry.lost_text)))
+        if more := self.left_out + len(self.shown) - len(worst):
+            rows.append(StepRow(f"... {more} more", "", "", ""))
+        return rows
 
 
-def episodes_of(run: StoredRun) -> Episodes | None:
+def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     """Return the timeline of a stepwise run or of a service. None for any other run, and for one without faults."""
     recording, info = run.recording, run.recording.info
     phases = Phases.of(recording)
@@ -159,47 +166,39 @@ def episodes_of(run: StoredRun) -> Episodes | None:
         return None
     blamed = {fault.row.occurrence for fault in blamed_faults(run)}
     ineffective = ineffective_faults(recording)
-    episodes = []
+    entries = []
     groups = _groups(recording)
-    for number, (faults, until_ns, step) in enumerate(groups, 1):
-        is_blamed = any(fault.row.occurrence in blamed for fault in faults)
-        if number <= MAX_EPISODES or is_blamed:
-            start_ns = faults[0].start_ns
-            gave_up = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
-            row = step_row(recording, step) if step else _timed_row(recording, faults[0], until_ns, gave_up=gave_up)
-            if all(fault.row.name in ineffective for fault in faults):
-                row = row._replace(recovery="not tried: no effect")
-            calls = calls_between(recording, start_ns, until_ns)
-            is_bad = not has_recovered(recording, step) if step else gave_up
-            episodes.append(Episode(number, faults, row, _action(recording, faults), calls, is_blamed, is_bad))
+    for number, group in enumerate(groups, 1):
+        is_blamed = any(fault.row.occurrence in blamed for fault in group.faults)
+        if number > MAX_ENTRIES and not is_blamed:
+            continue
+        entry = _summarize(recording, number, group, is_blamed=is_blamed)
+        if all(fault.row.name in ineffective for fault in group.faults):
+            entry.row = entry.row._replace(recovery="not tried: no effect")
+        entries.append(entry)
 
-    # Place 0 is the time before the first fault, and the last place is the time after the run.
+    # Bisecting these times gives the number of an entry: 0 before the first fault, and one too many after the run.
     starts_ns = [group.faults[0].start_ns for group in groups]
-    starts_ns.append(max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns) + 1)
-    details: defaultdict[int, list[Detail]] = defaultdict(list)
-    for fact in facts_of(run):
-        if not fact.is_summed_up:
-            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
-    for lines in details.values():
-        if rest := lines[MAX_DETAILS:]:
-            lines[MAX_DETAILS:] = [
-                Detail(rest[0].time_ns, f"{len(rest)} more facts, which `chaosctl report --all` lists")
-            ]
+    end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
+    starts_ns.append(end_ns + 1)
+
+    details = _facts_by_entry(run, starts_ns)
     lost_ns: defaultdict[int, list[int]] = defaultdict(list)
     for time_ns in _lost_times_ns(run):
         lost_ns[bisect_right(starts_ns, time_ns)].append(time_ns)
     for harm in [*map(_lost_detail, lost_ns.values()), *_evidence(run)]:
         details[bisect_right(starts_ns, harm.time_ns)].append(harm)
     for lines in details.values():
-        lines.sort(key=lambda detail: detail.time_ns)
+        lines.sort(key=attrgetter("time_ns"))
 
-    for episode in episodes:
-        episode.details, episode.lost_count = details[episode.number], len(lost_ns[episode.number])
-    return Episodes(details[0], episodes, len(groups) - len(episodes), details[len(starts_ns)])
+    for entry in entries:
+        entry.details = details[entry.number]
+        entry.lost_count = len(lost_ns[entry.number])
+    return FaultTimeline(details[0], entries, len(groups) - len(entries), details[len(starts_ns)])
 
 
 class _Group(NamedTuple):
-    """The faults of an episode, and until when its operations count. It has a `step` only if that has ended."""
+    """The faults of an entry, and until when its operations count. It has a `step` only if that has ended."""
 
     faults: Sequence[FaultPeriod]
     until_ns: int
@@ -211,10 +210,41 @@ def _groups(recording: Recording) -> list[_Group]:
     phases = Phases.of(recording)
     groups = [_Group(step.faults, step.end.time, step) for step in recorded_steps(recording)]
     starts_ns = [fault.start_ns for fault in phases.faults]
-    for fault in phases.faults[sum(len(group.faults) for group in groups) :]:
+    count_in_steps = sum(len(group.faults) for group in groups)
+    for fault in phases.faults[count_in_steps:]:
+        # Its operations count until the first fault that starts once it is over.
         following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
-        groups.append(_Group([fault], starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1))
+        until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
+        groups.append(_Group([fault], until_ns))
     return groups
+
+
+def _summarize(recording: Recording, number: int, group: _Group, *, is_blamed: bool) -> FaultSummary:
+    """Return the entry for a group of faults, still without its details."""
+    faults, until_ns, step = group
+    start_ns = faults[0].start_ns
+    if step:
+        has_failed = not has_recovered(recording, step)
+        row = step_row(recording, step)
+    else:
+        has_failed = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
+        row = _timed_row(recording, faults[0], until_ns, gave_up=has_failed)
+    calls = calls_between(recording, start_ns, until_ns)
+    action = _action(recording, faults)
+    return FaultSummary(number, faults, row, action, calls, is_blamed, has_failed_to_recover=has_failed)
+
+
+def _facts_by_entry(run: StoredRun, starts_ns: Sequence[int]) -> defaultdict[int, list[Detail]]:
+    """Return the facts that the counts do not tell already, by the number of their entry."""
+    details: defaultdict[int, list[Detail]] = defaultdict(list)
+    for fact in facts_of(run):
+        if not fact.is_summed_up:
+            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
+    for lines in details.values():
+        if len(lines) > MAX_DETAILS:
+            text = f"{len(lines) - MAX_DETAILS} more facts, which `chaosctl report --all` lists"
+            lines[MAX_DETAILS:] = [Detail(lines[MAX_DETAILS].time_ns, text)]
+    return details
 
 
 def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
@@ -229,16 +259,20 @@ def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_
 def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     """Return "messages from n1 to n2 are held back; meanwhile n1 (leader) crashes"."""
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
-    return "; meanwhile ".join(
-        fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
-        + (", which affects nothing" if fault.row.occurrence in ineffective else "")
-        for fault in faults
-    )
+    clauses = []
+    for fault in faults:
+        clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+        if fault.row.occurrence in ineffective:
+            clause += ", which affects nothing"
+        clauses.append(clause)
+    return "; meanwhile ".join(clauses)
 
 
 def _lost_times_ns(run: StoredRun) -> list[int]:
     measured = overall_value(run, "lost-writes")
-    return sorted(write.time_ns for write in lost_writes(run.recording).writes) if measured and measured.value else []
+    if measured is None or not measured.value:
+        return []
+    return sorted(write.time_ns for write in lost_writes(run.recording).writes)
 
 
 def _lost_detail(times_ns: Sequence[int]) -> Detail:
@@ -252,9 +286,15 @@ def _evidence(run: StoredRun) -> Iterator[Detail]:
     """Yield each failure where its evidence ends, and the operations that led to the first one."""
     for position, (name, check) in enumerate(failed_checks(run).items()):
         timed = sorted((each for each in check.evidence if each.time_ns is not None), key=attrgetter("time_ns"))
-        cited = [] if position else [finding for finding in timed[:-1] if finding.operations]
-        for finding in cited[-MAX_FINDINGS:]:
-            yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
-        time_ns = timed[-1].time_ns if timed else check.overdue.until_ns if check.overdue else None
+        if position == 0:
+            cited = [finding for finding in timed[:-1] if finding.operations]
+            for finding in cited[-MAX_FINDINGS:]:
+                yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
+
+        time_ns = None
+        if timed:
+            time_ns = timed[-1].time_ns
+        elif check.overdue:
+            time_ns = check.overdue.until_ns
         if time_ns is not None:
             yield Detail(time_ns, printable(f"{name}: {check.why}"), is_harm=True)
