@@ -27,7 +27,9 @@ from chaosctl.reports.wording.formatting import span_text
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL
+from tests.patterns.expectations import EXPECTATIONS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
+from tests.play.hints import HINTS
 from tests.play.player import EXAMPLES, wait_for
 
 NO_ROWS = Rows([], [], [], [])
@@ -35,6 +37,12 @@ NO_ROWS = Rows([], [], [], [])
 
 def until(time_ns, rows):
     return [msgspec.json.encode(row) for row in rows if row.time <= time_ns]
+
+
+def fails_by_design(pattern):
+    """Return whether it does so with its defaults, or with the settings of its game."""
+    is_its_lesson = pattern in HINTS and HINTS[pattern].verdict == "fail"
+    return is_its_lesson or "fail" in EXPECTATIONS[pattern].verdicts.values()
 
 
 def random_command(chance, engine):
@@ -91,7 +99,7 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
     violated = {name for name, check in run.verdict.checks.items() if check.result == "fail"}
     if "atomic-commit" in violated and any(row.event == "heuristic_decision" for row in recording.events):
         assert violated <= {"atomic-commit", "conservation", "ack-truth"}, "an operator's guess explains no more"
-    elif pattern not in ("split-brain", "eventual", "no-partition"):
+    elif not fails_by_design(pattern):
         assert run.verdict.verdict != "fail", run.verdict.why
 
 

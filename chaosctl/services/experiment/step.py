@@ -88,8 +88,8 @@ class Step(NamedTuple):
             return self
         faults = []
         for fault in self.faults:
-            keys = [key for key in ("target", "source", "dest", "groups") if getattr(fault, key, None)]
-            faults.append(fault.model_copy(update={key: _with_follower(getattr(fault, key), node) for key in keys}))
+            targets = {key: value for key, value in fault if key in ("target", "source", "dest", "groups") and value}
+            faults.append(fault.model_copy(update={key: _with_follower(targets[key], node) for key in targets}))
         return Step.of(faults)
 
     def again(self) -> "Step":
