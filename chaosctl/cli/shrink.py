@@ -90,7 +90,7 @@ def _load_with_programs(path: Path) -> Experiment:
 def _read_shrinkable_run(folder: Path) -> StoredRun:
     """Return a run. Raises BadInput for a counterexample, because its experiment and seed do not repeat it."""
     run = read_run(folder)
-    if run.recording.info.is_counterexample:
+    if run.recording.info.setup.is_counterexample:
         advice = f"See its steps with: chaosctl report {shell_argument(folder)}"
         raise BadInput(f"{folder}: `chaosctl verify` has already made this run as short as it can. {advice}") from None
     return run

@@ -211,7 +211,7 @@ class Game:
         return join_nonempty(
             ", ",
             "simulation" if self.is_simulated else "real processes",
-            f"{rate:g} operations/s" if rate and self.info.has_clients else "",
+            f"{rate:g} operations/s" if rate and self.info.load.has_clients else "",
             f"links of {space_units(latency)}" if isinstance(latency, str) else "",
         )
 
@@ -418,10 +418,10 @@ class Game:
     def _steps(self) -> dict[str, dict[str, str]]:
         """Return the `when` of each step, with the key messages of the pattern first."""
         info = self.info
-        messages = [name for name in self.plan.subject.message_types() if name not in info.periodic_messages]
-        messages.sort(key=[*info.key_messages, *messages].index)
+        messages = [name for name in self.plan.subject.message_types() if name not in info.vocabulary.periodic_messages]
+        messages.sort(key=[*info.vocabulary.key_messages, *messages].index)
         steps = {f"message {name}": {"message": name} for name in messages}
-        return steps | {f"event {name}": {"event": name} for name in info.key_events}
+        return steps | {f"event {name}": {"event": name} for name in info.vocabulary.key_events}
 
     def _commands(self) -> Iterator[tuple[str, tuple[TomlTable, Sequence[str]]]]:
         """Yield the commands of a pattern with each choice of their arguments, or the actions of a service."""
@@ -565,7 +565,7 @@ class Game:
             slower["disk"] = {"sync": SYNC} | data.get("disk", {})
         with progress.warnings_to(lambda _text: None):
             info = self._load(dump_tables(slower | {"expect": {}})).describe_run(0, 0, is_simulated=True)
-        if info.short_timeouts or info.timeout_warning:
+        if info.timing.short_timeouts or info.timing.timeout_warning:
             return data
         return slower
 

@@ -137,8 +137,14 @@ class Painter:
         self._workload = plan.workload
         self._factor = plan.subject.timeouts.factor
         self._shows_doubt = DOUBT_CHECK in plan.subject.check_names
-        self._captions = {**info.event_captions, **info.key_events}
-        self._of_facts = {info.leader_event, info.stepped_down_event, LEADER_SILENT, LEADER_CONFIRMED, *info.milestones}
+        self._captions = {**info.vocabulary.event_captions, **info.vocabulary.key_events}
+        self._of_facts = {
+            info.leader_event,
+            info.stepped_down_event,
+            LEADER_SILENT,
+            LEADER_CONFIRMED,
+            *info.vocabulary.milestones,
+        }
         self._event_count = self._outages_ns = self._now_ns = 0
         self._outage_facts: list[Fact] = []
         self._events: list[EventRow] = []
@@ -267,11 +273,12 @@ class Painter:
             if change.value and change.transaction:
                 self._shown_transaction[row.node] = change.transaction
 
-        if LOG_ENTRY in self._info.event_cells.get(row.event, {}).values():
+        if LOG_ENTRY in self._info.vocabulary.event_cells.get(row.event, {}).values():
             self._follow_entry(row)
 
         work = work_id(self._info, row.fields)
-        is_telling = row.event in self._info.key_events and not work  # The steps of each transaction are too many.
+        # The steps of each transaction are too many.
+        is_telling = row.event in self._info.vocabulary.key_events and not work
         if row.role == RUNNER or (row.event in self._of_facts and not work):
             self._for_facts.append(row)
         elif row.event in self._captions and (is_followed or is_telling):
@@ -331,7 +338,7 @@ class Painter:
             source, dest = (name if name in self._info.nodes else "" for name in (row.src, row.dest))
             if source != dest and RUNNER not in (row.src, row.dest):
                 content = printable(bytes(row.body)[:MAX_CONTENT_BYTES].decode(errors="replace"), MAX_CONTENT_BYTES)
-                is_routine = row.type in self._info.periodic_messages or _form_of(row) in idle_forms
+                is_routine = row.type in self._info.vocabulary.periodic_messages or _form_of(row) in idle_forms
                 arrived_ns = arrivals_ns.get(row.id)
                 yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_routine, content)
 

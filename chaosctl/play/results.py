@@ -65,7 +65,7 @@ class JudgedGame(NamedTuple):
         return {"harm": harm, "downtime": forecast.downtime, "price": printable("; ".join(prices))}
 
     def _downtime(self, summary: Summary) -> str:
-        if not self.run.recording.info.is_scripted:
+        if not self.run.recording.info.load.is_scripted:
             return summary.downtime.value
         # The player's few operations cannot show how long an outage is.
         calls = workload_calls(self.run.recording)

@@ -137,10 +137,10 @@ class Conductor:
         expect = self.plan.experiment.expect
         info = self.plan.describe_run(self.load_end_ns, self.grace_end_ns, is_simulated=False)
         checks = end_state_checks([*expect.checks, *expect.violates]) if info.has_real_programs else {}
-        deadline_ns = self.clock.now_ns() + info.recovery_timeout_ns
+        deadline_ns = self.clock.now_ns() + info.timing.recovery_timeout_ns
         overdue: list[str] = []
         self.journal.activity.begin("end state")
-        self.journal.activity.wait_for(lambda: f"{', '.join(overdue)} to pass", info.recovery_timeout_ns)
+        self.journal.activity.wait_for(lambda: f"{', '.join(overdue)} to pass", info.timing.recovery_timeout_ns)
         while checks and not (recovery.has_timed_out or self.members.has_lost_node):
             recording = self.journal.recorder.recording(replace(info, end_ns=self.grace_end_ns))
             recording.complete = True

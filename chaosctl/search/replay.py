@@ -106,7 +106,7 @@ def _repeat(folder: Path, results: Path) -> Path:
     plan = make_plan(recorded_experiment(run), int(run.metadata["seed"]))
     draws = results.with_suffix(".draws")
     with draws.open("w", encoding="utf-8") as log, _logging_draws(log):
-        if run.recording.info.is_counterexample:
+        if run.recording.info.setup.is_counterexample:
             new_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), results)
         else:
             replayed = run_in_simulation(plan, results).without_rows()

@@ -200,7 +200,7 @@ def _values_by_key(metrics: RunMetrics) -> Iterator[tuple[str, MeasuredValue]]:
 def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
-    reports_coverage = job.has_chosen_faults and recording.info.is_simulated
+    reports_coverage = job.has_chosen_faults and recording.info.setup.is_simulated
     missed = _missed_steps(run.plan.subject, event_counts) if reports_coverage else {}
     if "system.pattern" in (*job.fixed_keys, *run.plan.experiment.swarm):  # Other seeds have another pattern.
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}

@@ -12,6 +12,7 @@ from chaosctl.analysis.checks.check import harm_of
 from chaosctl.analysis.history.files import folder
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
 from tests.conftest import plan_of, text_of
@@ -50,7 +51,7 @@ def store(tmp_path):
                 record(row)
         recorder.close()
 
-        declared = msgspec.to_builtins(recording.info)
+        declared = msgspec.to_builtins(flatten_info(recording.info))
         content = {"seed": 7, "runtime": "simulation", "complete": True, "declared": declared} | run_json
         folder.write_json(path / "run.json", content)
         folder.write_json(path / "metrics.json", measure_all(recording).as_json())

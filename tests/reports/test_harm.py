@@ -37,7 +37,7 @@ def judged(store):
         for row in recording.faults:
             row.fault = row.fault.model_copy(update={"adaptive": is_default_plan})
         recording.faults.sort(key=lambda row: row.time)
-        checks = [*promised_checks(recording.info.workload, recording.info.promises), *more_checks]
+        checks = [*promised_checks(recording.info.workload, recording.info.contract.promises), *more_checks]
         verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
         return store(builder, msgspec.to_builtins(verdict))
 

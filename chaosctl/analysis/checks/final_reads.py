@@ -30,7 +30,8 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     # For a time after `end_ns`, the advice is to extend `settle` and not `grace`. That is the right advice for a final
     # read, which needs time without new writes, so the time must be at least 1 ns after `end_ns`.
     last_missing_ns = max(read.invoked.time, info.end_ns + 1)
-    waiting = Overdue(waiting_since_ns, tuple(sorted(info.nodes)), info.settle_needed_ns, until_ns=last_missing_ns)
+    nodes = tuple(sorted(info.nodes))
+    waiting = Overdue(waiting_since_ns, nodes, info.timing.settle_needed_ns, until_ns=last_missing_ns)
     return replace(finding, overdue=waiting)
 
 

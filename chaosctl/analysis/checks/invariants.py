@@ -49,7 +49,7 @@ class InvariantCheck:
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
         nodes: dict[str, Variables] = {}
-        without_values = set(info.nodes_with_variables)
+        without_values = set(info.vocabulary.nodes_with_variables)
         last_rows: dict[tuple[str, object], EventRow] = {}  # By node and variable.
         change_count = 0
         for row in event_rows(recording, [EventName(VARIABLES_CHANGED)]):
@@ -69,7 +69,7 @@ class InvariantCheck:
             if without_values:
                 continue
             change_count += not change.is_first
-            in_order = {node: nodes[node] for node in info.nodes_with_variables}
+            in_order = {node: nodes[node] for node in info.vocabulary.nodes_with_variables}
             if not holds(self._invariant, in_order):
                 why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
                 rule = " ".join((inspect.getdoc(self._invariant) or "").partition("\n\n")[0].split())

@@ -94,7 +94,7 @@ class Terms:
     """The nodes tell in which term they lead."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        if recording.info.has_terms:
+        if recording.info.service.has_terms:
             return None
         return not_applicable(recording, "The `leader` request has no `answer` that gives the term.")
 
@@ -103,7 +103,7 @@ class NamedLeaders:
     """Followers tell who leads: in an event, or in their answer to the `leader` request."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        if not recording.info.has_leader_request:
+        if not recording.info.service.has_leader_request:
             return Reported("leader_seen").unmet_in(recording)
         if named_leaders(recording):
             return None

@@ -24,7 +24,7 @@ MIN_QUEUED = 3
 
 def is_backlog_draining(recording: Recording, time_ns: int) -> bool:
     """Return whether the nodes were still completing queued work at this time."""
-    if not recording.operations or recording.info.is_scripted:
+    if not recording.operations or recording.info.load.is_scripted:
         return False
     time_ns = min(time_ns, recording.operations[-1].time)  # The nodes' events end with the history.
     try:

@@ -34,8 +34,8 @@ class FailedChange(NamedTuple):
 def committed_changes(recording: Recording) -> list[CommittedChange]:
     """Return the changes in order, each at the time when a leader first knew that it is committed."""
     changes: list[CommittedChange] = []
-    members, last_index = set(recording.info.members), 0
-    for event in events_of(recording, MembersCommitted) if recording.info.changes_members else ():
+    members, last_index = set(recording.info.membership.members), 0
+    for event in events_of(recording, MembersCommitted) if recording.info.membership.changes_members else ():
         if event.index > last_index:
             for node in sorted(members.symmetric_difference(event.members)):
                 changes.append(CommittedChange(event.time, node, event.members))
@@ -46,7 +46,7 @@ def committed_changes(recording: Recording) -> list[CommittedChange]:
 def failed_changes(recording: Recording) -> list[FailedChange]:
     """Return the commands that had no effect, each with the reason."""
     commands = []
-    for row in recording.faults if recording.info.changes_members else ():
+    for row in recording.faults if recording.info.membership.changes_members else ():
         if row.phase == "applied" and isinstance(row.fault, Operator) and row.fault.command in ("add", "remove"):
             commands.append((row, row.fault.command, row.fault.arguments["node"]))
 

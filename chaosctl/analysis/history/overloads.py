@@ -117,7 +117,7 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
     saturated = list(filter(_is_saturated, saturation))
     unserved = _unserved_calls(saturated, recording)
     last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
-    is_growing = not recording.info.is_closed_loop and _is_growing_at(last_due_ns, saturation)
+    is_growing = not recording.info.load.is_closed_loop and _is_growing_at(last_due_ns, saturation)
     if costly := _costly_span(saturated, unserved, to_ns(recording.info.timeout)):
         first_ns, last_ns = costly
     elif is_growing:  # Only the end of the load has kept it from costing something.
@@ -169,7 +169,7 @@ def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[
 def _failures(recording: Recording) -> list[tuple[Call, bool]]:
     """Return each unserved operation, and whether a fault, a lossy network or the system's start can explain it."""
     info = recording.info
-    recovery_ns = to_ns(info.recovery)
+    recovery_ns = to_ns(info.timing.recovery)
     calls = without_lock_conflicts(recording, _load(recording))
     fault_spans = [(start_ns, end_ns + recovery_ns) for start_ns, end_ns in Phases.of(recording).fault_spans]
     disturbed = merge_spans([(0, recovery_ns), *fault_spans])
@@ -177,7 +177,7 @@ def _failures(recording: Recording) -> list[tuple[Call, bool]]:
     for call in calls:
         if not call.is_in_time:
             was_disturbed = bool(overlapping_spans(disturbed, (call.due_ns, call.ended_ns + 1)))
-            failures.append((call, info.is_lossy or was_disturbed))
+            failures.append((call, info.setup.is_lossy or was_disturbed))
     return failures
 
 

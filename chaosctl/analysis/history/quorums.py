@@ -57,11 +57,11 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
         _, members = changes[change_count - 1]
         return Quorum.more_than_half_of(members)
 
-    voters = info.peers or info.members or info.nodes
-    if info.ignores_quorum:
+    voters = info.service.peers or info.membership.members or info.nodes
+    if info.membership.ignores_quorum:
         return Quorum.more_than_half_of(voters)
     to_decide = info.quorum or majority(len(voters))
-    to_elect = info.election_quorum or to_decide
+    to_elect = info.membership.election_quorum or to_decide
     leader = _last_leader(recording, time_ns) if to_elect > to_decide else ""
     return Quorum(frozenset(voters), to_decide, to_elect, str(info.options.get("tie_breaker", "")), leader)
 
@@ -69,7 +69,7 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
 @cached_per_recording
 def _changes_of_members(recording: Recording) -> list[tuple[int, list[str]]]:
     """Return each time from which other members count. Committed ones are best, because a node may be out of date."""
-    if recording.info.changes_members:
+    if recording.info.membership.changes_members:
         return [(change.time_ns, change.members) for change in committed_changes(recording)]
     return [(event.time, event.members) for event in events_of(recording, MembersChanged)]
 

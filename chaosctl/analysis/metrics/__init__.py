@@ -91,7 +91,7 @@ def depends_on_time(name: str) -> bool:
 @garbage_collector.paused()
 def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""
-    if recording.info.is_counterexample:  # Its times are made up, so no number would describe the system.
+    if recording.info.setup.is_counterexample:  # Its times are made up, so no number would describe the system.
         return RunMetrics()
     # Imported late: `chaosctl validate` needs only the names above, and should start fast.
     from chaosctl.analysis.history.event_types import MalformedEventError  # noqa: PLC0415

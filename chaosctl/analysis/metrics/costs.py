@@ -42,7 +42,7 @@ class SyncsPerOperation:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
         syncs_ns = [sync.time for sync in iter_events(observed.recording, Synced)]
-        if not syncs_ns and not observed.recording.info.sees_disks:  # Then a cost of 0 would be a guess.
+        if not syncs_ns and not observed.recording.info.setup.sees_disks:  # Then a cost of 0 would be a guess.
             return []
         return _cost_per_operation(observed, _count_by_phase(observed, syncs_ns))
 
@@ -60,7 +60,7 @@ class MessagesPerElection:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
-        message_types = observed.recording.info.election_messages
+        message_types = observed.recording.info.vocabulary.election_messages
         elections_won = len(observed.terms)  # Each term of a leader began with an election that it won.
         if not message_types or not elections_won:
             return []

@@ -135,7 +135,7 @@ def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) ->
         value = info.timeout if key.kind == "client-timeout" else info.options.get(key.option)
         reason.option, reason.seconds = key.option, key.seconds
         reason.option_seconds = value if isinstance(value, int | float) else None
-        reason.is_default = key.option in info.default_times
+        reason.is_default = key.option in info.timing.default_times
     return reason
 
 

@@ -49,7 +49,7 @@ MAX_ERROR_CHARS = 200
 
 def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the operations which the check compares did not occur. Advise how to get them."""
-    if recording.info.is_counterexample:  # No advice on load or duration fits it.
+    if recording.info.setup.is_counterexample:  # No advice on load or duration fits it.
         return untested(why, **counts)
     return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
 
@@ -111,7 +111,7 @@ def advice_for_more_operations(recording: Recording, f: str | None = None) -> st
     info = recording.info
     calls = workload_calls(recording)
     answer_count = sum(call.is_answered for call in calls)
-    if info.is_scripted:
+    if info.load.is_scripted:
         return "Add operations to workload.script."
     if not calls:
         return f"Set workload.rate = {math.ceil(ENOUGH_OPERATIONS * NS_PER_S / max(info.end_ns, NS_PER_S))}."
@@ -139,9 +139,9 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     )
     if count_in_faults > MOSTLY * len(failures):
         # The faults may explain every failure, so the system needs requests without them.
-        if info.is_scripted:
+        if info.load.is_scripted:
             return "Add operations to workload.script after the faults."
-        return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.recovery))}s".'
+        return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.timing.recovery))}s".'
 
     [(error, _)] = Counter(call.error or "net-timeout" for call in failures).most_common(1)
     if error == "net-timeout":
@@ -173,13 +173,13 @@ def capacity_advice(recording: Recording) -> str:
 
 def load_key(recording: Recording) -> str:
     """Return the key that decides how much the clients send, or several with "or" between them."""
-    if recording.info.is_scripted:
+    if recording.info.load.is_scripted:
         return "workload.script"
-    if recording.info.is_closed_loop:
+    if recording.info.load.is_closed_loop:
         return "workload.clients"
-    if rate := recording.info.default_rate:
+    if rate := recording.info.load.default_rate:
         return f"workload.rate from chaosctl's default of {rate:g}/s"
-    return " or ".join(f"workload.{key}" for key in ("rate", *recording.info.load_keys))
+    return " or ".join(f"workload.{key}" for key in ("rate", *recording.info.load.load_keys))
 
 
 def error_text(call: Call) -> str:

@@ -116,7 +116,7 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
         untested_gaps = [CoverageGap(OVERLOADED, overload)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
-        if recording.info.is_stepwise:
+        if recording.info.setup.is_stepwise:
             untested_gaps += _gaps("unsteady", why_not_steady(recording))
     else:
         untested_gaps += _gaps_of_ineffective_faults(recording)
@@ -156,7 +156,7 @@ def was_stopped(recording: Recording) -> bool:
 
 def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
     """Return whether chaosctl has drawn this action together with a partition, in which it need not succeed."""
-    if not recording.info.has_drawn_faults:
+    if not recording.info.setup.has_drawn_faults:
         return False
     for step in recorded_steps(recording):
         first = step.faults[0]
@@ -188,7 +188,7 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
 def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
     if not any(row.touched for row in recording.faults):
         yield "No fault of this seed had an effect."
-    if recording.info.has_clients and not any(row.type == "ok" for row in recording.operations):
+    if recording.info.load.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield "No operation succeeded with this seed."
 
 
@@ -296,7 +296,7 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     """
     if recording.info.subject_kind == "pattern":
         return False
-    if recording.info.is_stepwise and rows[-1].met_no_traffic:
+    if recording.info.setup.is_stepwise and rows[-1].met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
         # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
         return not rows[0].fault.targets_certain_messages(rows[0])
@@ -311,12 +311,12 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
-    if not recording.info.has_clients:
+    if not recording.info.load.has_clients:
         return
     rows = [row for row in recording.operations if not row.final]
     if not rows:
         advice = advice_for_more_operations(recording)
-        if recording.info.is_scripted:  # A step with `at` is always sent.
+        if recording.info.load.is_scripted:  # A step with `at` is always sent.
             advice = "Change `when` in workload.script."
         # If the run was interrupted, the workload is not to blame.
         yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
@@ -332,7 +332,7 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
     A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
     """
     faults = fault_periods(recording, end_of_run_ns(recording))
-    may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load_keys
+    may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load.load_keys
     if not (faults and may_pause) or any(row.phase == "armed" for row in recording.faults):
         return
     calls = calls_of(recording)

@@ -96,7 +96,7 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
 def skipped_checks(recording: Recording) -> dict[str, str]:
     """Return the optional checks whose needs the recording does not meet, each with the reason."""
     skipped = {}
-    for name in recording.info.optional_checks:
+    for name in recording.info.contract.optional_checks:
         for need in load_check(name).needs:
             if unknown := need.unmet_in(recording):
                 skipped[name] = unknown.why
@@ -111,19 +111,19 @@ def _collect_results(
 ) -> tuple[dict[str, CheckResult], list[ThresholdResult], list[CoverageGap]]:
     """Return the three things that go into the verdict. What this run cannot decide is unknown in them."""
     is_stopped = was_stopped(recording)
-    if recording.info.is_counterexample:
+    if recording.info.setup.is_counterexample:
         checks = _judge_counterexample(recording, expect, check_names)
         thresholds, gaps = [], []
     else:
         checks = _judge_checks(recording, expect, check_names)
         thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-        gaps = coverage_gaps(recording, is_drawn=recording.info.has_drawn_faults, is_stopped=is_stopped)
+        gaps = coverage_gaps(recording, is_drawn=recording.info.setup.has_drawn_faults, is_stopped=is_stopped)
 
     if is_stopped:
         checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
         # A threshold is about the whole run, whose rest could have met or missed it.
         thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
-    elif recording.info.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
+    elif recording.info.load.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
         thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
     return checks, thresholds, gaps
 
@@ -154,7 +154,7 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     """Return the checks that can find a violation in the beginning of a run whose times are made up."""
     names = list(check_names)
-    if not info.tolerates_exits:
+    if not info.contract.tolerates_exits:
         names.append("no-exceptions")
     timings = {name: timing_of(load_check(name, pattern=info.pattern)) for name in dict.fromkeys(names)}
     return [name for name, timing in timings.items() if timing not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
@@ -292,7 +292,7 @@ def _with_overriding_reason(
             overloads = [doubt for doubt in doubts if doubt.cause == OVERLOADED]
             others = [doubt for doubt in doubts if doubt.cause != OVERLOADED]
             return [*overloads, _reason_from(name, check), *others]
-    advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
+    advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
         return [_Reason(advice, cause="short-timeouts"), *doubts]
     return doubts

@@ -89,7 +89,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     # When the check last saw that the thing had not happened: by default, at the end of the grace period.
     checked_at_ns = info.end_ns if finding.until_ns is None else finding.until_ns
     # Even a correct system may never make progress if its timeouts are too short for the network, or it has no time.
-    short_timeouts = info.timeout_advice if info.short_timeouts else ""
+    short_timeouts = info.timing.timeout_advice if info.timing.short_timeouts else ""
     if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
         return as_suspected(result, reason)
 
@@ -124,7 +124,7 @@ def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
     """
     if is_backlog_draining(recording, time_ns):
         return f"The system was overloaded, and its backlog was still draining. Reduce {load_key(recording)}."
-    if recording.info.default_rate and describe_backlog(recording):
+    if recording.info.load.default_rate and describe_backlog(recording):
         return "The default rate had built up a queue, so this may only be late. Set a lower workload.rate."
     spans = saturated_spans(recording)
     if not overlapping_spans(spans, (time_ns - RECENT_SATURATION_NS, time_ns)):
@@ -148,7 +148,7 @@ def _time_limits(recording: Recording, finding: Overdue, checked_at_ns: int) -> 
 
 def _allowed_for_recovery_ns(recording: Recording) -> int:
     """Return how long the system may take to serve again after a fault."""
-    return round(recording.info.recovery * NS_PER_S)
+    return round(recording.info.timing.recovery * NS_PER_S)
 
 
 def _allowed_for_finding_ns(recording: Recording, finding: Overdue) -> int:
@@ -219,7 +219,7 @@ def _longer_period(recording: Recording, checked_at_ns: int, shortfall_ns: int) 
         return {"settle": math.ceil(settle_ns / NS_PER_S)}
     grace_ns = info.end_ns - info.load_end_ns + shortfall_ns
     # A fault may last until the grace period begins, so that period should hold at least one whole recovery.
-    return {"grace": math.ceil(max(info.recovery, grace_ns / NS_PER_S))}
+    return {"grace": math.ceil(max(info.timing.recovery, grace_ns / NS_PER_S))}
 
 
 def time_needed_s(results: Iterable[CheckResult]) -> MoreTime:

@@ -93,7 +93,7 @@ def first_stale_read(recording: Recording) -> Miss | None:
         missed_before.update(new_misses)
         if write := _newest_not_yet_lost(new_misses, read, lost_since_ns):
             # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
-            since_ns = read.call.invoked.time if recording.info.is_stepwise else write.ended_ns
+            since_ns = read.call.invoked.time if recording.info.setup.is_stepwise else write.ended_ns
             candidates = _candidates(recording, since_ns, read.call)
             if not any(fault in losing_faults for fault in candidates):
                 return Miss(write, read.call, candidates)

@@ -125,7 +125,7 @@ def _hidden_spans(recording: Recording) -> list[Span]:
 def _harmed_spans(recording: Recording) -> list[Span]:
     delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
     spans = disturbed_spans(delays)
-    if spans and recording.info.is_scripted:  # With its steps in another order, a script tells another story.
+    if spans and recording.info.load.is_scripted:  # With its steps in another order, a script tells another story.
         return merge_spans([*spans, (min(spans[0][0], recording.info.end_ns), recording.info.end_ns)])
 
     # One late heartbeat may start an outage that lasts for the rest of a fault.

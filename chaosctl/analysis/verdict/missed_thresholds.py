@@ -82,7 +82,7 @@ def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) ->
     percentile = latencies_by_slice(recording)[selection].percentile(metric.percent)
     if percentile is None or threshold.max is None or not _is_too_high(threshold):
         return None
-    is_weighted = recording.info.is_closed_loop
+    is_weighted = recording.info.load.is_closed_loop
     answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.is_answered]
     calls = [call for call in _distinct(answers) + percentile.counted if waited_ns(call) > threshold.max * NS_PER_MS]
     claim = f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms"

@@ -59,9 +59,9 @@ def why_overloaded(recording: Recording) -> str | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
     if not overloads or not overloads[0].is_lasting:
-        return _why_default_rate_is_too_high(recording) if recording.info.default_rate else None
+        return _why_default_rate_is_too_high(recording) if recording.info.load.default_rate else None
     advice = capacity_advice(recording)
-    if recording.faults or "stages" in recording.info.load_keys:  # The cause of the overload may be over.
+    if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
         advice += " To give it more time to recover, raise `grace`."
     return f"{describe_overloads(recording)} {advice}"
 
@@ -113,7 +113,7 @@ def describe_backlog(recording: Recording) -> str:
         # The fault may be why it was not served, so it counts only if it was already slow when the fault began.
         if fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f]:
             stuck_count += 1
-    if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)) and not recording.info.is_lossy:
+    if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)) and not recording.info.setup.is_lossy:
         return f"When the first fault began, {stuck_count} of {len(early)} operations were already overdue."
 
     for f in fastest_ns:
@@ -129,7 +129,7 @@ def describe_backlog(recording: Recording) -> str:
 def why_not_served_when_calm(recording: Recording) -> str | None:
     """Return why a service, or any subject at the default rate, did not serve its load in the calm times, if so."""
     info = recording.info
-    if (info.sees_messages and not info.default_rate) or info.is_lossy or info.is_scripted:
+    if (info.sees_messages and not info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
         return None
     calls = _calm_calls(recording)
     if len(calls) >= MIN_CALLS:
@@ -200,7 +200,7 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
 def rate_advice(recording: Recording) -> str:
     """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
     info, fastest_ns = recording.info, _fastest_ns(recording)
-    if info.is_closed_loop or "stages" in info.load_keys:
+    if info.load.is_closed_loop or "stages" in info.load.load_keys:
         return f"Reduce {load_key(recording)}."
     if not fastest_ns:
         return timeout_advice(recording)
@@ -211,5 +211,5 @@ def rate_advice(recording: Recording) -> str:
 
     # With a scenario, the rate counts its iterations, and each of them sends several requests.
     requests_per_iteration = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
-    default = f"The rate of {info.default_rate:g}/s was chaosctl's default. " if info.default_rate else ""
+    default = f"The rate of {info.load.default_rate:g}/s was chaosctl's default. " if info.load.default_rate else ""
     return f"{default}Set workload.rate = {round_rate(requests_per_s / max(requests_per_iteration, 1)):g}."

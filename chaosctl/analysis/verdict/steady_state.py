@@ -74,7 +74,7 @@ def why_not_steady(recording: Recording) -> list[str]:
     window = _window_before(recording, first_fault.onset_ns)
     has_success = any(call.outcome == "ok" for call in window.calls)
     hit_startup = _may_hit_startup(recording, first_fault) and not has_success
-    worked_on_lossy_network = recording.info.is_lossy and _startup_end_ns(recording) < first_fault.time
+    worked_on_lossy_network = recording.info.setup.is_lossy and _startup_end_ns(recording) < first_fault.time
     if hit_startup or worked_on_lossy_network:
         return list(_problems_in_whole_run(recording, first_fault.time))
     problems = list(_problems_in_window(recording, window))
@@ -144,7 +144,7 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
 
 def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
     """Yield a reason if no operation ever succeeded, and if no node ever led."""
-    if recording.info.has_clients and not any(row.type == "ok" for row in recording.operations):
+    if recording.info.load.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield f"No operation succeeded in the whole run. {advice_on_failures(recording, calls_of(recording))}".strip()
     leader_event = recording.info.leader_event
     if leader_event is not None and not was_emitted(recording, leader_event):
@@ -185,7 +185,7 @@ def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
 
 def _startup_advice(recording: Recording, fault_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
-    if recording.info.is_stepwise:
+    if recording.info.setup.is_stepwise:
         # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
         return f"Reduce {load_key(recording)}, or let `ready` answer only when the node can serve."
     # Double the time before the fault, wait at least for the first success, and add a second for the window.

@@ -28,13 +28,13 @@ class Changes:
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
-        reference, judgements = judge_trials(recording, info.ignored_changes, info.mattering_changes)
+        reference, judgements = judge_trials(recording, info.contract.ignored_changes, info.contract.mattering_changes)
         suspects = []
         for judgement in judgements:
             for symptom in judgement.symptoms:
                 suspect = suspect_of(judgement.trial, symptom, reference.warm_up)
                 # The regression test of an accepted finding still fails. But a question needs its answer only once.
-                is_answered = symptom.is_question and suspect.key.accepted_as(info.accepted_findings)
+                is_answered = symptom.is_question and suspect.key.accepted_as(info.contract.accepted_findings)
                 if not is_answered:
                     suspects.append(suspect)
         if suspects:
@@ -51,8 +51,8 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     evidence = [Evidence(sentence) for sentence in sentences if sentence]
     if symptom.choices:
         groups = group_reviews(suspects)
-        matters = answer_line("matters", chain(info.mattering_changes, *(group.matters for group in groups)))
-        ignore = answer_line("ignore", chain(info.ignored_changes, *(group.ignore for group in groups)))
+        matters = answer_line("matters", chain(info.contract.mattering_changes, *(group.matters for group in groups)))
+        ignore = answer_line("ignore", chain(info.contract.ignored_changes, *(group.ignore for group in groups)))
         # The answers are evidence too, because a long reason is truncated.
         answers = f"If yes, set in [expect]: {matters}", f"If no, set in [expect]: {ignore}"
         return untested(" ".join([symptom.title, symptom.doubt, *answers]), *map(Evidence, answers), *evidence)

@@ -8,7 +8,8 @@ from chaosctl.applications.records.flow import trial_flow
 
 def first_trial_flow(recording: Recording) -> RequestFlow:
     """Return the flow of the first trial that went wrong, or else of the very first."""
-    _oracle, judgements = judge_trials(recording, recording.info.ignored_changes, recording.info.mattering_changes)
+    contract = recording.info.contract
+    _oracle, judgements = judge_trials(recording, contract.ignored_changes, contract.mattering_changes)
     for position, judgement in enumerate(judgements):
         if judgement.symptom:
             return trial_flow(recording, position, judgement.symptom.subjects)

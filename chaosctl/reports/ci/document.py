@@ -171,13 +171,13 @@ def as_json(run: StoredRun) -> dict[str, Any]:
     phases = Phases.of(run.recording)
     copied_keys = ("experiment", "seed", "runtime", "mechanism", "versions", "machine")
     copied_metadata: dict[str, Any] = {key: run.metadata.get(key) for key in copied_keys}
-    has_true_times = not run.recording.info.is_counterexample
+    has_true_times = not run.recording.info.setup.is_counterexample
     report = Report(
         schema=1,
         folder=str(run.folder),
         origin=read_origin(run.folder),
         **copied_metadata,
-        client_kind=run.recording.info.client_kind,
+        client_kind=run.recording.info.load.client_kind,
         complete=run.recording.complete,
         notes=run.recording.notes,
         problems=run.metadata.get("problems") or {},

@@ -85,7 +85,7 @@ def recorded_run(folder: Path) -> MeasuredRun:
     if not run.recording.complete:
         measured.caveat = "incomplete"
     # A counterexample has made-up times, and the run of a search is only one of its instances.
-    if run.metrics and not (info.is_counterexample or search_result_file(folder)):
+    if run.metrics and not (info.setup.is_counterexample or search_result_file(folder)):
         for name, metric in run.metrics.items():
             for value in metric.values:
                 measured.values[MetricKey.of(name, value)] = Measurement(value.value, metric.unit, value.is_lower_bound)

@@ -137,7 +137,7 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
     """
     recording = run.recording
     if blamed := blamed_faults(run):
-        return step_of(recording, blamed[0]) if recording.info.is_stepwise else blamed[:1]
+        return step_of(recording, blamed[0]) if recording.info.setup.is_stepwise else blamed[:1]
     first_by_points: dict[tuple[str, ...], Sequence[FaultPeriod]] = {}
     for step in recorded_steps(recording):
         if any(fault.row.point for fault in step.faults):
@@ -159,7 +159,7 @@ def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
 
 def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:
     """Yield a sentence if the answers of the system, or else those of one node, stayed slow after a fault."""
-    if "stages" in recording.info.load_keys:  # The load itself has changed.
+    if "stages" in recording.info.load.load_keys:  # The load itself has changed.
         return
     demand = demand_of(recording)
     answers = [call for call in demand.calls if call.is_answered]

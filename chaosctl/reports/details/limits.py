@@ -46,7 +46,7 @@ def untested_notes(recording: Recording) -> list[str]:
 def not_checked(recording: Recording) -> dict[str, str]:
     """Return the default checks that do not fit this service, each with the reason."""
     why = 'they need terms: if the leader tells its term, add answer = "term" to `leader`'
-    without_terms = {} if recording.info.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
+    without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
     return without_terms | skipped_checks(recording)
 
 
@@ -122,7 +122,7 @@ def _sync_error_notes(recording: Recording) -> Iterator[str]:
         if is_during_error and set(error.row.targets) & set(cut.row.targets):
             return
 
-    when = " and `at`" if recording.info.is_stepwise else ", before that fault ends"
+    when = " and `at`" if recording.info.setup.is_stepwise else ", before that fault ends"
     yield (
         f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
         f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'

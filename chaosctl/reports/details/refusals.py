@@ -45,7 +45,7 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     Only the user knows whether that status means that nothing was changed. If we assumed so, a write that took effect
     after all would count against the service.
     """
-    if recording.info.client_kind != "failover":
+    if recording.info.load.client_kind != "failover":
         return
     calls = _sent_calls(recording)
     sent = Counter(call.invoked.f for call in calls)

@@ -156,7 +156,7 @@ def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> 
         yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
     if info.grace and "operations" in shown_metrics:
         yield "Counts include the grace period. Overall shares, rates and latencies do not."
-    if has_availability and info.is_closed_loop:
+    if has_availability and info.load.is_closed_loop:
         yield CLOSED_LOOP_NOTE
 
 
@@ -172,7 +172,7 @@ def _main_metrics(run: StoredRun) -> list[str]:
     if run.verdict is not None:
         by_importance += [threshold.metric for threshold in run.verdict.thresholds]
     by_importance += [
-        *run.recording.info.price,
+        *run.recording.info.contract.price,
         *run.experiment.highlight,
         *DEFAULT_METRICS,
         *_metrics_in_registry_order(metrics),
@@ -232,7 +232,7 @@ def problem_lines(run: StoredRun) -> list[str]:
     for fault in run.recording.faults:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
+        elif fault.phase == "healed" and not fault.touched and not run.recording.info.setup.is_stepwise:
             # A stepwise run has its own list of faults that were not tried.
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.metadata.get("problems") or {}
@@ -286,4 +286,4 @@ def unit_of(run: StoredRun, metric: str) -> str:
 
 def time_share_words(run: StoredRun, metric: str) -> str:
     """Return the words to put after a share that a reader would otherwise take for one of operations, or ""."""
-    return OF_CLIENT_TIME if metric == "availability" and run.recording.info.is_closed_loop else ""
+    return OF_CLIENT_TIME if metric == "availability" and run.recording.info.load.is_closed_loop else ""

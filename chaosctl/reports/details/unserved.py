@@ -36,7 +36,7 @@ class UnservedTable(NamedTuple):
 
 def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
     """Return the reasons for the whole run and during faults, if the run has measured its availability."""
-    if not run.metrics or "availability" not in run.metrics or run.recording.info.is_counterexample:
+    if not run.metrics or "availability" not in run.metrics or run.recording.info.setup.is_counterexample:
         return {}
     return {phase: reasons for phase in (ALL, FAULTS) if (reasons := unserved_reasons(run.recording, phase))}
 
@@ -44,7 +44,7 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
 def costly_default(run: StoredRun) -> str:
     """Return a clause about the timeout that has cost the most availability, if nobody has set it. Otherwise ""."""
     for main, *_ in reasons_by_phase(run).values():
-        is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.is_closed_loop
+        is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
         if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
             length = _duration(main.option_seconds or main.seconds or 0)
             return f"{main.operations} operations hit the default {printable(main.option)}, {length}"
@@ -53,7 +53,7 @@ def costly_default(run: StoredRun) -> str:
 
 def unserved_tables(run: StoredRun) -> list[UnservedTable]:
     """Return a table for the whole run, and one for the faults unless it has the same counts."""
-    whole = "the clients' time" if run.recording.info.is_closed_loop else "all operations"
+    whole = "the clients' time" if run.recording.info.load.is_closed_loop else "all operations"
     tables: list[UnservedTable] = []
     for phase, reasons in reasons_by_phase(run).items():
         rows = [(str(reason.operations), _share_text(reason.share), _in_full(reason)) for reason in reasons]

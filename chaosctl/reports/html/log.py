@@ -115,7 +115,7 @@ def _steps_within(lifelines: Sequence[str], steps: Sequence[Step]) -> list[Step]
 
 def _caption(info: RunInfo) -> str:
     caption = "A message is drawn where it was sent. Messages of a node to itself are left out."
-    if not info.records_causes:
+    if not info.setup.records_causes:
         caption += " Which operation caused a message is inferred from the logs."
     if not info.sees_messages:
         caption += " chaosctl may not see all messages of these nodes."
@@ -250,7 +250,7 @@ class _Steps:
         receiver = CLIENT if row.dest in self._clients else row.dest
         is_of_application = row.connection > 0
         thread = self._by_exchange.get((row.connection, row.exchange)) if is_of_application else message.thread
-        caption = row.type if is_of_application else self._info.message_captions.get(row.type)
+        caption = row.type if is_of_application else self._info.vocabulary.message_captions.get(row.type)
         arrow = Arrow(
             time_ns=row.time,
             senders=(row.process,),
@@ -268,7 +268,12 @@ class _Steps:
         kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
         if row.role == RUNNER:
             yield from self._notes.of_event(event)
-        elif row.event in kinds or row.event in info.event_captions or row.event in info.milestones or change_in(row):
+        elif (
+            row.event in kinds
+            or row.event in info.vocabulary.event_captions
+            or row.event in info.vocabulary.milestones
+            or change_in(row)
+        ):
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),

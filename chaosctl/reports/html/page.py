@@ -84,7 +84,7 @@ def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
     summary = summary_of(run)
-    has_true_times = not run.recording.info.is_counterexample
+    has_true_times = not run.recording.info.setup.is_counterexample
 
     fault_timeline = summary.fault_timeline
     timeline = []

@@ -145,7 +145,7 @@ class Arrows:
             time_ns=row.time,
             senders=(row.process,),
             receivers=(row.dest,),
-            label=words_for(row.type, message.fields, self._info.message_captions.get(row.type)),
+            label=words_for(row.type, message.fields, self._info.vocabulary.message_captions.get(row.type)),
             is_answer=row.in_reply_to is not None,
             is_of_request=_is_new_broadcast(message),
             rank=self._rank(message),

@@ -111,7 +111,12 @@ class Counterexample:
             text = event_words(row, info)
             if text and (row.time != 0 or is_evidence):  # At time 0, all nodes start.
                 yield note(text=text, is_evidence=is_evidence)
-        elif is_evidence or kind != "event" or row.event in info.event_captions or row.event in info.milestones:
+        elif (
+            is_evidence
+            or kind != "event"
+            or row.event in info.vocabulary.event_captions
+            or row.event in info.vocabulary.milestones
+        ):
             text = event_words(row, info)
             yield note(text=text, kind=kind, is_evidence=is_evidence, transaction=work_id(info, row.fields))
 
@@ -129,7 +134,7 @@ class Counterexample:
         )
 
     def _message_words(self, row: MessageRow) -> str:
-        return words_for(row.type, body_of(row), self._info.message_captions.get(row.type))
+        return words_for(row.type, body_of(row), self._info.vocabulary.message_captions.get(row.type))
 
 
 def with_duplicates_marked(inputs: Sequence[Input]) -> Iterator[tuple[Input, bool]]:

@@ -301,7 +301,9 @@ def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) ->
     return replace(
         excerpt,
         entries=entries,
-        shown_events=leader_events.union(info.event_captions, info.milestones, [VARIABLES_CHANGED]),
+        shown_events=leader_events.union(
+            info.vocabulary.event_captions, info.vocabulary.milestones, [VARIABLES_CHANGED]
+        ),
         leader_events=leader_events,
     )
 

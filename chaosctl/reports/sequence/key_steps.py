@@ -57,12 +57,12 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
 
     others = [*excerpt.milestone_events, *explained]
     # A refusal that happened by chance would hide how the protocol works, but a script means each of its operations.
-    if not info.is_scripted:
+    if not info.load.is_scripted:
         refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
         others.sort(key=lambda action: action.thread in refused)
     yield from others
 
 
 def _explanation(info: RunInfo, action: Action) -> str:
-    explanations = info.key_messages if isinstance(action, Sent) else info.key_events
+    explanations = info.vocabulary.key_messages if isinstance(action, Sent) else info.vocabulary.key_events
     return words_for("", action.fields, explanations.get(action.name, ""))

@@ -46,7 +46,7 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     failures = checks or _missed_thresholds(run)
     name, failed = next(iter(failures.items()), ("", None))
     try:
-        if run.recording.info.is_counterexample:
+        if run.recording.info.setup.is_counterexample:
             diagram = _diagram_of_counterexample(run, failed)
         elif flow := first_request(run.recording, failed):
             diagram = diagram_of_request(flow)

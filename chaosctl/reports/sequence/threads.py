@@ -124,7 +124,7 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_a
         is_read = row.time >= start_ns and (len(entries) < limit or tracker.continues(row))
         if is_read and (entry := tracker.entry(row)):
             entries.append(entry)
-    _mark_periodic([entry for entry in entries if isinstance(entry, Sent)], recording.info.election_messages)
+    _mark_periodic([entry for entry in entries if isinstance(entry, Sent)], recording.info.vocabulary.election_messages)
     return entries
 
 
@@ -165,7 +165,7 @@ def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
         table = value[0] if isinstance(value, list) and value else value
         if not isinstance(table, dict):
             continue
-        for key in info.work_fields:
+        for key in info.vocabulary.work_fields:
             if isinstance(table.get(key), str | int):
                 return str(table[key]).partition("/")[0]
     return ""
@@ -222,8 +222,8 @@ class _Tracker:
         node, fields = row.process, body_of(row)
         wake, content = self._wake_of(node, row), _content(node, fields)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
-        is_periodic = row.type in self._info.periodic_messages
-        is_background = is_periodic or row.type in self._info.election_messages
+        is_periodic = row.type in self._info.vocabulary.periodic_messages
+        is_background = is_periodic or row.type in self._info.vocabulary.election_messages
         thread = None if is_background else self._thread_of(wake, fields, request)
 
         round_ = self._round_of(wake, thread, row)
@@ -275,7 +275,7 @@ class _Tracker:
         return event
 
     def _wake_of(self, node: str, row: MessageRow | EventRow) -> _Wake:
-        if self._info.records_causes or node in self._operations:
+        if self._info.setup.records_causes or node in self._operations:
             return _Wake(node, row.cause, row.timer)
         last = self._last_deliveries.get(node)
         if last and row.time - last.time_ns <= REACTION_NS:

@@ -79,7 +79,7 @@ def event_words(row: EventRow, info: RunInfo) -> str:
     """Return the words for an event of a node, or for a change of its variables. Raises BadInput for a damaged one."""
     if change := change_in(row):
         return change_words(change)
-    return words_for(row.event, row.fields, info.event_captions.get(row.event))
+    return words_for(row.event, row.fields, info.vocabulary.event_captions.get(row.event))
 
 
 def request_words(call: Call) -> str:

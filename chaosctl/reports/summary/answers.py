@@ -88,7 +88,7 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
     if any(each.metric == harm.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
     info = run.recording.info
-    if is_proven and (info.subject_kind == "pattern" or info.promises) and not run.experiment.system.broken:
+    if is_proven and (info.subject_kind == "pattern" or info.contract.promises) and not run.experiment.system.broken:
         return "this design allows that"
     for check in _checks(run):
         if check.result is not Verdict.PASS and check.harm and harm.counted_as in check.harm.counted_as:
@@ -138,7 +138,7 @@ def _tally(run: StoredRun) -> str:
 def downtime_rows(run: StoredRun) -> list[Row]:
     """Return the longest outage, and then what it says nothing about. Without clients, a takeover is all there is."""
     info = run.recording.info
-    if info.is_counterexample:
+    if info.setup.is_counterexample:
         return [Row(DOWNTIME, "not measured", "a counterexample has no true times")]
     if measured := threshold_on(run, DOWNTIME) or overall_value(run, DOWNTIME):
         first = row_of(run, DOWNTIME, measured)
@@ -151,7 +151,7 @@ def downtime_rows(run: StoredRun) -> list[Row]:
     leaderless_s = max((check.leaderless_ns for check in _checks(run)), default=0) / NS_PER_S
     if leaderless_s > takeover_s:  # The metric covers only some faults of a plan.
         return [Row(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
-    if takeover and not info.is_scripted:
+    if takeover and not info.load.is_scripted:
         row = row_of(run, "takeover-time", takeover)
         return [row._replace(name=DOWNTIME, value=f"{row.value} until the takeover by a new leader")]
     return [Row(DOWNTIME, "not measured", _why_not_measured(run))]
@@ -160,9 +160,9 @@ def downtime_rows(run: StoredRun) -> list[Row]:
 def _why_not_measured(run: StoredRun) -> str:
     if not run.metrics:
         return ""
-    if run.recording.info.is_scripted:
+    if run.recording.info.load.is_scripted:
         return "a script asks too rarely"
-    if run.recording.info.has_clients:
+    if run.recording.info.load.has_clients:
         return "there was no load"
     return "no fault has ended a leader's term"
 
@@ -199,7 +199,7 @@ def _fault_row(recording: Recording, cause: Cause) -> Row:
 
 def _describe(recording: Recording, fault: FaultPeriod) -> str:
     text = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
-    if not recording.info.is_counterexample:
+    if not recording.info.setup.is_counterexample:
         text += time_phrase(fault, Phases.of(recording).end_ns)
     has_own_name = fault.row.name != fault.row.kind
     return f"{fault.row.name}: {text}" if has_own_name else text

@@ -25,14 +25,14 @@ def why_no_takeover(run: StoredRun) -> Iterator[str]:
     info = run.recording.info
     for fault in Phases.of(run.recording).faults:
         leader = _unreplaced_leader(run.recording, fault)
-        if leader and (reason := info.why_no_takeover or _why_no_election(run.recording, fault, leader)):
+        if leader and (reason := info.membership.why_no_takeover or _why_no_election(run.recording, fault, leader)):
             yield f"No node took over from {leader}. {reason}"
             return
 
 
 def faults_after_the_decision(recording: Recording) -> Iterator[str]:
     """Yield a sentence if single-decree Paxos could answer from memory during a fault, which flatters availability."""
-    if recording.info.is_scripted:
+    if recording.info.load.is_scripted:
         return
     late = [fault for fault in Phases.of(recording).faults if was_chosen_before(recording, fault.start_ns)]
     if late:
@@ -56,8 +56,8 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
 def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
     """Return a sentence if too few voters could reach each other at the end of a fault."""
     info = recording.info
-    members, needed = frozenset(info.members), info.takeover_quorum
-    if info.changes_members:
+    members, needed = frozenset(info.membership.members), info.membership.takeover_quorum
+    if info.membership.changes_members:
         quorum = quorum_at(recording, fault.start_ns)
         members, needed = quorum.voters, quorum.to_elect
     voters = set(members) - {leader} - nodes_down_at(recording, fault.end_ns - 1)

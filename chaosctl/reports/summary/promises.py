@@ -38,14 +38,14 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     info = recording.info
     if verdict.verdict != "fail" or damaged_nodes(recording):  # A weaker promise would hide what the damage has shown.
         return ""
-    candidates = [name for name in promises_for(info.workload) if name not in info.promises]
+    candidates = [name for name in promises_for(info.workload) if name not in info.contract.promises]
     promise = promise_without_crashes(recording, verdict)
     if promise not in candidates:
         fitting = (name for name in PROMISES_OF_CHECKS if name in candidates and _passes_with(name, recording, verdict))
         promise = next(fitting, "")
     if not promise:
         return ""
-    value = json.dumps([*info.promises, promise] if info.promises else promise)
+    value = json.dumps([*info.contract.promises, promise] if info.contract.promises else promise)
     return f"If {PROMISES[promise].allows}, write promise = {value} in [expect]."
 
 
@@ -104,14 +104,17 @@ def _is_final(row_index: int, recording: Recording) -> bool:
 def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -> bool:
     """Return whether nothing fails if the recording is judged with one more promise."""
     info = recording.info
-    old_checks, new_checks = (_checks_with(each, recording) for each in (info.promises, (*info.promises, promise)))
+    promises = (*info.contract.promises, promise)
+    old_checks = _checks_with(info.contract.promises, recording)
+    new_checks = _checks_with(promises, recording)
     failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
     if not failed or failed - (old_checks - new_checks) or any(each.result == "fail" for each in verdict.thresholds):
         return False
     has_other_doubts = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
     if has_other_doubts or not _describes_all_harm(promise, recording):
         return False
-    weaker = replace_recording(recording, info=replace(info, promises=(*info.promises, promise)))
+    contract = replace(info.contract, promises=promises)
+    weaker = replace_recording(recording, info=replace(info, contract=contract))
     return all(judge_check(name, weaker).result == "pass" for name in new_checks - old_checks)
 
 
@@ -130,7 +133,7 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
         lasting = [
             each
             for each in overlaps_of(recording)
-            if each.end_ns - each.start_ns >= recording.info.recovery_timeout_ns / 2
+            if each.end_ns - each.start_ns >= recording.info.timing.recovery_timeout_ns / 2
         ]
         return all(side_at(each.nodes[0], (each.start_ns + each.end_ns) // 2) == MINORITY for each in lasting)
     return True
@@ -142,7 +145,7 @@ def _is_lost_before_crashes(recording: Recording) -> bool:
 
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
-    of_election = election_checks(promises, has_terms=recording.info.has_terms, awaits_takeover=True)
+    of_election = election_checks(promises, has_terms=recording.info.service.has_terms, awaits_takeover=True)
     of_majority = [] if "no-failover" in promises else ["majority-goes-on"]
     return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
 

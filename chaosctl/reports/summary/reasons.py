@@ -64,8 +64,8 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
         yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
     if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:  # It may have been temporary.
         yield describe_overloads(recording)
-    if not (verdict.verdict == "unknown" and info.short_timeouts and info.timeout_advice):
-        yield info.timeout_warning
+    if not (verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice):
+        yield info.timing.timeout_warning
     if verdict.verdict == "pass":
         yield from faults_after_the_decision(recording)
         yield from single_points_of_failure(recording)
@@ -77,7 +77,7 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
 
 def remarks_of(run: StoredRun) -> Iterator[str]:
     """Yield what is worth knowing, but changes no answer."""
-    if clients := CLIENT_KINDS.get(run.recording.info.client_kind):
+    if clients := CLIENT_KINDS.get(run.recording.info.load.client_kind):
         yield f"The load came from {clients}."
     yield refusals_note(run.recording)
     if run.verdict and run.verdict.verdict == "pass" and "leader-steps-down" in run.verdict.checks:

@@ -91,7 +91,7 @@ def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
 def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> Row:
     """Return the row of a value. Its remark is its threshold, else what limits its meaning, and else `note`."""
     number = number_text(run, name, measured) or "not measured"
-    words = run.recording.info.price.get(name, "") if measured.value is not None else ""
+    words = run.recording.info.contract.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
         limits = format_bounds(measured.min, measured.max, unit_of(run, name), strict=measured.strict)
@@ -187,9 +187,9 @@ def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -
 def _highlights(run: StoredRun) -> Iterator[Row]:
     """Yield the price of the pattern and the metrics of `highlight`, unless another row has them."""
     in_answers = ["availability", "downtime", "lost-writes", "stale-reads"]
-    if not run.recording.info.has_clients:
+    if not run.recording.info.load.has_clients:
         in_answers = ["takeover-time", "dual-leader-time"]
-    for name in dict.fromkeys([*run.recording.info.price, *run.experiment.highlight]):
+    for name in dict.fromkeys([*run.recording.info.contract.price, *run.experiment.highlight]):
         measured = overall_value(run, name)
         if measured and name not in in_answers and not threshold_on(run, name):
             yield row_of(run, name, measured)
@@ -198,7 +198,8 @@ def _highlights(run: StoredRun) -> Iterator[Row]:
 
 def _unchanged_by_faults(run: StoredRun, name: str, overall: MeasuredValue) -> Iterator[Row]:
     """Yield a row if a price is the usual one. XA blocks only if the crash falls into a window of milliseconds."""
-    if name not in run.recording.info.price or unit_of(run, name) != "s" or not overall_value(run, name, "faults"):
+    is_price = name in run.recording.info.contract.price
+    if not is_price or unit_of(run, name) != "s" or not overall_value(run, name, "faults"):
         return
     before = overall_value(run, name, "before")
     if before and before.value and overall.value and overall.value < LATENCY_RISE * before.value:
@@ -257,11 +258,11 @@ def _load(run: StoredRun) -> Iterator[Row]:
     info, availability = run.recording.info, overall_value(run, "availability")
     if availability is None:
         return
-    if info.is_scripted:
+    if info.load.is_scripted:
         yield Row("load", f"a script of {count_text(availability.samples, 'operation')}")
-    if info.default_rate:
-        yield Row("load", f"default rate {info.default_rate:g}/s")
+    if info.load.default_rate:
+        yield Row("load", f"default rate {info.load.default_rate:g}/s")
     if info.workload == SINGLE_DECREE_WORKLOAD and (start_s := info.workload_options.get("start")):
         yield Row("load", f"proposals begin at {start_s:g} s", "workload.options.start")
-    if info.client_kind == "pinned":
+    if info.load.client_kind == "pinned":
         yield Row("load", CLIENT_KINDS["pinned"], "they never try another node")

@@ -146,7 +146,9 @@ class Summary:
     @cached_property
     def outline(self) -> Outline | None:
         info = self.run.recording.info
-        return outline_of(self.diagram, self.facts, info.nodes) if info.key_messages or info.key_events else None
+        if info.vocabulary.key_messages or info.vocabulary.key_events:
+            return outline_of(self.diagram, self.facts, info.nodes)
+        return None
 
     @property
     def quotes(self) -> list[Quotes]:
@@ -163,7 +165,7 @@ def summary_of(run: StoredRun) -> Summary:
 
 def _summarize(run: StoredRun) -> Summary:
     verdict, recording = run.verdict, run.recording
-    is_counterexample = recording.info.is_counterexample  # It has neither the faults of its file nor true times.
+    is_counterexample = recording.info.setup.is_counterexample  # It has neither the faults of its file nor true times.
     word = _verdict_word(run)
     answer_rows = [*harm_rows(run), *downtime_rows(run)]
     if word == "fail" and not any(row.name == FAULT for row in answer_rows):
@@ -227,7 +229,7 @@ def _tested_text(run: StoredRun) -> str:
     info, versions = run.recording.info, run.metadata.get("versions")
     subject = f"{info.subject} {versions.get('system', '') if isinstance(versions, dict) else ''}".rstrip()
     system = system_text(subject, run.experiment.system.broken, info.shown_options, len(info.nodes))
-    if info.is_counterexample:  # Its seed would not repeat it.
+    if info.setup.is_counterexample:  # Its seed would not repeat it.
         return printable(f"{system}, counterexample of chaosctl verify")
     return printable(join_nonempty(", ", system, _runtime_text(run), f"seed {run.metadata.get('seed', '?')}"))
 

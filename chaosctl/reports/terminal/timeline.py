@@ -63,7 +63,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
 
     A run with only a few operations has none. Its facts say all that they would show.
     """
-    if run.recording.info.is_counterexample or len(workload_calls(run.recording)) < MIN_CHART_OPERATIONS:
+    if run.recording.info.setup.is_counterexample or len(workload_calls(run.recording)) < MIN_CHART_OPERATIONS:
         return []
     phases = Phases.of(run.recording)
     faults = list(_faults_by_kind(phases.faults))

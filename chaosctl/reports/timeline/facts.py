@@ -67,7 +67,7 @@ class Fact(NamedTuple):
 def facts_of(run: StoredRun) -> list[Fact]:
     """Return all facts of a run in order of time. A counterexample has none, because its diagram shows all of it."""
     recording = run.recording
-    if recording.info.is_counterexample:
+    if recording.info.setup.is_counterexample:
         return []
     facts = []
     if not milestones_of(recording) and not _fault_starts(recording):
@@ -280,7 +280,7 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
 
 def _network_loss(run: StoredRun) -> Iterator[Fact]:
     """Yield the loss that the table `[network]` of the experiment causes, without any fault."""
-    if not run.recording.info.is_lossy:
+    if not run.recording.info.setup.is_lossy:
         return
     if run.metadata.get("mechanism") == "packets":  # No file has the single packets.
         yield Fact(0, "[network] loses packets at random throughout the run")

@@ -48,10 +48,10 @@ def _choices(recording: Recording) -> Iterator[Milestone]:
 
 def _first_events(recording: Recording) -> Iterator[Milestone]:
     info = recording.info
-    for name in info.milestones:
+    for name in info.vocabulary.milestones:
         if rows := node_events(recording, name):
             first = rows[0]
-            text = f"{first.node} {words_for(name, first.fields, info.event_captions.get(name))}"
+            text = f"{first.node} {words_for(name, first.fields, info.vocabulary.event_captions.get(name))}"
             work = work_id(info, first.fields)
             count = f"first of {len(rows)} times" if len(rows) > 1 else ""
             remarks = join_nonempty(", ", f"for {work}" if work else "", count)

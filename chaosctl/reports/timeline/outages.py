@@ -34,7 +34,7 @@ def longest_outage_phrase(recording: Recording) -> str:
         has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
         words.append("for the majority" if has_majority else "for the side that went on")
     fault = fault_behind_downtime(recording)
-    if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.is_stepwise):
+    if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.setup.is_stepwise):
         words.append(f"after {fault.row.name}")
     return " ".join(words)
 

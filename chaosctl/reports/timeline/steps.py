@@ -46,7 +46,7 @@ CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
 
 
 def step_headings(recording: Recording) -> StepRow:
-    return StepRow("fault", "at", "clients saw" if recording.info.has_clients else "election", "afterwards")
+    return StepRow("fault", "at", "clients saw" if recording.info.load.has_clients else "election", "afterwards")
 
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
@@ -75,7 +75,7 @@ def has_recovered(recording: Recording, step: RecordedStep) -> bool:
 def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> str:
     """Say what clients saw from the start of these faults until that time, and who took over."""
     calls = calls_between(recording, faults[0].start_ns, until_ns)
-    results = results_text(calls) if recording.info.has_clients else ""
+    results = results_text(calls) if recording.info.load.has_clients else ""
     down = outage_text(recording, outages_of(recording).of_faults(faults))
     return join_nonempty("; ", down and f"down {down}", results, _leaders_text(recording, faults[-1], until_ns))
 
@@ -100,7 +100,7 @@ def _calls_by_time(recording: Recording) -> tuple[list[int], list[Call]]:
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
     """Say who took over and whether leaders overlapped. Beside the results of clients, only for a failed leader."""
     failure = next((failure for failure in leader_failures(recording) if failure.fault.row == fault.row), None)
-    if recording.info.has_clients and not failure:
+    if recording.info.load.has_clients and not failure:
         return ""
     new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
     if successor := failure.successor if failure else next(new_terms, None):
@@ -139,10 +139,10 @@ def ineffective_faults(recording: Recording) -> dict[str, str]:
     """Return why faults of a stepwise run have tested nothing, by name, unless that leaves the verdict unknown."""
     info = recording.info
     reasons = {}
-    for row in recording.faults if info.is_stepwise else ():
+    for row in recording.faults if info.setup.is_stepwise else ():
         if row.met_no_traffic:
             reasons[row.name] = "chaosctl saw no traffic between these nodes"
-        elif info.has_drawn_faults and (row.phase == "never" or (row.phase == "healed" and not row.touched)):
+        elif info.setup.has_drawn_faults and (row.phase == "never" or (row.phase == "healed" and not row.touched)):
             reasons[row.name] = row.why or "it had no effect"
     return reasons
 

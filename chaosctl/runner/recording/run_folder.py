@@ -26,6 +26,7 @@ from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.origin import write_origin
 from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.cluster.launch import data_directory
 from chaosctl.runner.plan import Plan
@@ -126,7 +127,7 @@ class RunFolder:
             "mechanism": self.plan.subject.mechanism(),
             "complete": status.complete,
             "interrupted": status.interrupted,
-            "declared": msgspec.to_builtins(info),
+            "declared": msgspec.to_builtins(flatten_info(info)),
             "problems": status.problems,
             **({} if self.is_simulated else {"zero_ns": status.zero_ns}),
             "versions": {

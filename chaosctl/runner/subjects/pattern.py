@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict, replace
 
-from chaosctl.analysis.history.recording import RunInfo
+from chaosctl.analysis.history.recording import RunInfo, VocabularyInfo
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
 from chaosctl.faults.node_faults import Disk, Operator
@@ -232,30 +232,35 @@ class PatternSubject(Subject):
             info,
             pattern=self._name,
             options=asdict(options),
-            members=self.voters(),
-            changes_members=self.pattern.changes_members,
-            price=dict(self.pattern.price),
-            why_no_takeover=options.why_no_takeover(self.placement),
-            lingers=options.minority_serving_s(),
-            settle_needed_ns=to_ns(self.default_settle_s(workload)),
-            recovery=self._recovery_s,
-            always_answers=self.always_answers,
-            sees_disks=not self.databases,
-            records_causes=True,
+            membership=replace(
+                info.membership,
+                members=self.voters(),
+                changes_members=self.pattern.changes_members,
+                why_no_takeover=options.why_no_takeover(self.placement),
+                lingers=options.minority_serving_s(),
+            ),
+            timing=replace(
+                info.timing, settle_needed_ns=to_ns(self.default_settle_s(workload)), recovery=self._recovery_s
+            ),
+            setup=replace(info.setup, sees_disks=not self.databases, records_causes=True),
+            contract=replace(info.contract, price=dict(self.pattern.price), always_answers=self.always_answers),
         )
         return self._with_vocabulary(self._with_quorums(info, options))
 
     def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
+        membership = info.membership
+        member_count = len(membership.members)
         if self.pattern.takeover_quorum:
-            info = replace(info, takeover_quorum=self.pattern.takeover_quorum(len(info.members)))
+            membership = replace(membership, takeover_quorum=self.pattern.takeover_quorum(member_count))
         if self.pattern.quorum is None:
-            return info
-        election_quorum, quorum = options.quorums(self.pattern.quorum(len(info.members)))
+            return replace(info, membership=membership)
+        election_quorum, quorum = options.quorums(self.pattern.quorum(member_count))
         # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
-        can_exclude = options.uses_quorum() and election_quorum + quorum > len(info.members)
+        can_exclude = options.uses_quorum() and election_quorum + quorum > member_count
         if can_exclude:
-            info = replace(info, takeover_quorum=election_quorum)
-        return replace(info, quorum=quorum, election_quorum=election_quorum, ignores_quorum=not can_exclude)
+            membership = replace(membership, takeover_quorum=election_quorum)
+        membership = replace(membership, election_quorum=election_quorum, ignores_quorum=not can_exclude)
+        return replace(info, quorum=quorum, membership=membership)
 
     def _with_vocabulary(self, info: RunInfo) -> RunInfo:
         """Add what checks and diagrams must know about the pattern's messages, events and variables."""
@@ -279,17 +284,19 @@ class PatternSubject(Subject):
 
         return replace(
             info,
-            election_messages=pattern.election_messages,
-            message_captions=vocabulary.captions(roles, Message),
-            event_captions=vocabulary.captions(roles, Event),
-            event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
-            nodes_with_variables=tuple(node for node in self.nodes if node in with_variables),
-            milestones=tuple(name for name, event in events.items() if event.is_milestone),
-            key_messages=key_messages,
-            key_events=key_events,
-            work_fields=pattern.work_fields,
-            periodic_messages=vocabulary.periodic_types(roles),
-            states=dict(pattern.states),
+            vocabulary=VocabularyInfo(
+                election_messages=pattern.election_messages,
+                message_captions=vocabulary.captions(roles, Message),
+                event_captions=vocabulary.captions(roles, Event),
+                event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
+                nodes_with_variables=tuple(node for node in self.nodes if node in with_variables),
+                milestones=tuple(name for name, event in events.items() if event.is_milestone),
+                key_messages=key_messages,
+                key_events=key_events,
+                work_fields=pattern.work_fields,
+                periodic_messages=vocabulary.periodic_types(roles),
+                states=dict(pattern.states),
+            ),
         )
 
     def _placed_roles(self) -> dict[str, type[Role]]:

@@ -157,7 +157,7 @@ def _record_counterexample(scope: Scope, found: JudgedRun, results: Path, expect
     if lost := gap_in(scope, found):  # Its steps alone would look as if the order had been ignored.
         why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
     violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
-    if scope.info.nodes_with_variables:
+    if scope.info.vocabulary.nodes_with_variables:
         violation["changes"] = changes_by_step(scope, found.seed, found.steps)
 
     if run_verdict.verdict is not Verdict.FAIL:

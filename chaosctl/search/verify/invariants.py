@@ -64,7 +64,7 @@ class SearchWithInvariants(ExhaustiveSearch):
         super().__init__(memo, operations, bounds)
         scope = memo.model.scope
         self._invariants = scope.pattern.invariants_by_name
-        self._shown = [scope.nodes.index(node) for node in scope.info.nodes_with_variables]
+        self._shown = [scope.nodes.index(node) for node in scope.info.vocabulary.nodes_with_variables]
         self._views: dict[object, _Views] = {}
         self._findings: dict[tuple[tuple[_Views, ...], Cost], dict[frozenset[str], Choice]] = {}
         self._broken_by = cache(self._evaluate)

@@ -28,7 +28,7 @@ from collections import Counter
 
 import msgspec
 
-from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.recording import INFO_GROUPS, Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.analysis.verdict.result import CheckResult
@@ -58,7 +58,7 @@ ROLE_BY_EVENT = {
 
 
 def make_run_info(nodes: int = 3, **overrides) -> RunInfo:
-    """Return the description of a run. `overrides` are fields of `RunInfo`."""
+    """Return the description of a run. `overrides` are fields of `RunInfo` or its groups."""
     names = tuple(f"n{i + 1}" for i in range(nodes))
     defaults = {
         "experiment": "told",
@@ -78,13 +78,22 @@ def make_run_info(nodes: int = 3, **overrides) -> RunInfo:
         "load_end_ns": GRACE_START_MS * MS,
         "end_ns": END_MS * MS,
     }
-    return RunInfo(**(defaults | overrides))
+    return info_from_flat(defaults | overrides)
+
+
+def info_from_flat(fields: dict) -> RunInfo:
+    """Return a `RunInfo` with each of the fields in the group that has it."""
+    fields = dict(fields)
+    for name, group in INFO_GROUPS.items():
+        of_group = {key: fields.pop(key) for key in group.__struct_fields__ if key in fields}
+        fields[name] = group(**of_group)
+    return RunInfo(**fields)
 
 
 class RecordingBuilder:
     """Builds a recording. Methods that add rows can be chained, and operations may be added in any order.
 
-    `info_fields` are fields of `RunInfo`. Set `complete` to False for a run that was interrupted.
+    `info_fields` are fields of `RunInfo` or its groups. Set `complete` to False for a run that was interrupted.
     """
 
     def __init__(self, events: str = "", nodes: int = 3, **info_fields) -> None:

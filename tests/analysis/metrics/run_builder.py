@@ -16,6 +16,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetri
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.metrics import measure_all
+from tests.analysis.checks.recording_builder import info_from_flat
 from tests.analysis.fault_rows import fault_row
 
 MS = 1_000_000
@@ -27,7 +28,7 @@ FINAL_READ_MS = END_MS - GRACE_MS // 2
 
 
 def make_run_info(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0, **overrides) -> RunInfo:
-    """Return the description of a run, by default an election. `overrides` are fields of `RunInfo`."""
+    """Return the description of a run, by default an election. `overrides` are fields of `RunInfo` or its groups."""
     names = tuple(f"n{i + 1}" for i in range(nodes))
     defaults = {
         "experiment": "by-hand",
@@ -45,7 +46,7 @@ def make_run_info(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0,
         "grace": GRACE_MS / 1000,
         "load_end_ns": (end_ms - GRACE_MS) * MS,
     }
-    return RunInfo(**(defaults | {"timeout": timeout, "end_ns": end_ms * MS} | overrides))
+    return info_from_flat(defaults | {"timeout": timeout, "end_ns": end_ms * MS} | overrides)
 
 
 class RunBuilder:

@@ -8,9 +8,9 @@ import dataclasses
 import re
 
 import pytest
-from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.validation.options import duration_options
@@ -21,6 +21,7 @@ from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from tests.analysis.checks.recording_builder import info_from_flat
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, plan_of, text_of
 
 FAULT_AT_MS = 800
@@ -60,7 +61,7 @@ def judge_again(plan, recording):
 
 
 def with_info(recording, **changes):
-    return dataclasses.replace(recording, info=replace(recording.info, **changes))
+    return dataclasses.replace(recording, info=info_from_flat(flatten_info(recording.info) | changes))
 
 
 def with_machine_delay(recording, start_ns, length_ns):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import ContractInfo, Recording
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.experiment.trials import (
     ANOTHER_USER,
@@ -209,7 +209,9 @@ class Run:
         ]
         empty = RecordingBuilder().call("pay", 0, 1).recording()
         return replace(
-            empty, events=rows, info=msgspec.structs.replace(empty.info, mattering_changes=tuple(self.matters))
+            empty,
+            events=rows,
+            info=msgspec.structs.replace(empty.info, contract=ContractInfo(mattering_changes=tuple(self.matters))),
         )
 
     def judgement(self) -> Judgement:

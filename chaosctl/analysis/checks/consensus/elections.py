@@ -250,7 +250,7 @@ def _second_leader(
     why = f"{first.leader} and {second.leader} both became leader of term {second.term}."
     finding = violated(why, _claim_evidence(first), _claim_evidence(second))
     terms = [term for term in terms_of(recording) if term.node == second.node and term.start_ns >= second.time]
-    if not (recording.info.has_leader_request and terms):
+    if not (recording.info.service.has_leader_request and terms):
         return finding
     led, *later = terms
     if any(each.start_ns < led.end_ns and led.start_ns < each.end_ns for each in overlaps_of(recording)):

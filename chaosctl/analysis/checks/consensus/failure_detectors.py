@@ -44,7 +44,7 @@ class StrongCompleteness:
             return not_applicable(recording, "No node monitors another node.")
         # An experiment may set a shorter grace period than the detector's own timeouts need. A correct detector must
         # not fail for that, so it gets at least the recovery time that its pattern declares.
-        allowed_ns = round(max(recording.info.grace, recording.info.recovery) * NS_PER_S)
+        allowed_ns = round(max(recording.info.grace, recording.info.timing.recovery) * NS_PER_S)
         crashes = list(_long_crashes(recording, watches, allowed_ns))
 
         inconclusive = None

@@ -60,13 +60,14 @@ class LeaderReplaced:
         failures = _counted_failures(recording)
         result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
         result = CompleteRun().unmet_in(recording) or result  # An interrupt prevents a pass, but undoes no violation.
+        timeout_ns = recording.info.timing.recovery_timeout_ns
         for fault, old_term, successor in failures:
-            had_its_time = recording.complete or fault.end_ns - fault.start_ns >= recording.info.recovery_timeout_ns
+            had_its_time = recording.complete or fault.end_ns - fault.start_ns >= timeout_ns
             if successor or not had_its_time:
                 continue
             waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
             why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
-            advice = longer_recovery_advice(recording.info.recovery_timeout_ns)
+            advice = longer_recovery_advice(timeout_ns)
             # The voters are the smallest group of nodes that share a role with the old leader.
             groups = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
             smallest = min(groups or [recording.info.nodes], key=len)
@@ -124,7 +125,7 @@ def _find_lasting_overlap(
     recording: Recording, overlaps: Sequence[Overlap], faults: Sequence[FaultPeriod]
 ) -> CheckResult | None:
     """Find two nodes that still led when `recovery_timeout` had passed since their fault began."""
-    timeout_ns = recording.info.recovery_timeout_ns
+    timeout_ns = recording.info.timing.recovery_timeout_ns
     for overlap in overlaps:
         since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
         has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
@@ -139,7 +140,7 @@ def _find_lasting_overlap(
 
 def _find_unsettled_election(recording: Recording, overlaps: Sequence[Overlap]) -> CheckResult | None:
     """Find a fault that waited in vain for a single leader. The result is unknown."""
-    timeout_ns = recording.info.recovery_timeout_ns
+    timeout_ns = recording.info.timing.recovery_timeout_ns
     for fault, _, _ in leader_failures(recording):
         # The runner ends this fault early once one leader remains. So the old one was late, or kept coming back.
         during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
@@ -154,7 +155,7 @@ def _find_overlap_cut_short(
     recording: Recording, overlaps: Sequence[Overlap], faults: Sequence[FaultPeriod]
 ) -> CheckResult | None:
     """Find a long overlap that only the end of its fault may have stopped. The result is unknown."""
-    timeout_ns = recording.info.recovery_timeout_ns
+    timeout_ns = recording.info.timing.recovery_timeout_ns
     for overlap in overlaps:
         cause = max(_causes_of(overlap, faults), key=lambda fault: fault.end_ns, default=None)
         if cause and overlap.start_ns + MAX_UNEXPLAINED_OVERLAP_NS < cause.end_ns <= overlap.end_ns:

@@ -49,9 +49,9 @@ class MinoritySilent:
         needs_request = bool(sides) or recording.info.subject_kind != "pattern"
         if needs_request and not request_count:
             # The lease must expire first. After that, clients get one second to send requests.
-            advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."
+            advice = f"Cut off a minority for at least {1 + recording.info.membership.lingers:g} s."
             return untested(f"Clients sent no operation to a side without a majority. {advice}")
-        when = f"over {recording.info.lingers:g} s into" if recording.info.lingers else "during"
+        when = f"over {recording.info.membership.lingers:g} s into" if recording.info.membership.lingers else "during"
         why = f"No side without a majority completed an operation that began {when} a partition."
         return passed(why, sides=len(sides), asked=request_count)
 
@@ -81,7 +81,7 @@ def _minority_sides(recording: Recording) -> Iterator[_Minority]:
     info = recording.info
     for fault in fault_periods(recording, info.end_ns):
         # A lease from before the partition may be valid for `lingers` more seconds. Until then, a minority may serve.
-        start_ns = fault.start_ns + round(info.lingers * NS_PER_S)
+        start_ns = fault.start_ns + round(info.membership.lingers * NS_PER_S)
         is_partition = len(fault.row.groups) >= 2
         if not is_partition or start_ns >= fault.end_ns:
             continue

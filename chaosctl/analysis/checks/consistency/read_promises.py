@@ -78,7 +78,7 @@ class EventualReads:
                 return _report_wrong_read(read, "no client had written that")
 
         # A cache may drop any key at any time, so its final reads need not agree.
-        if "cache" not in recording.info.promises:
+        if "cache" not in recording.info.contract.promises:
             finals = successful_calls(recording, "read", final=True)
             if not finals:
                 return too_few_final_reads(recording, "No final read was answered.")

@@ -50,7 +50,7 @@ class CounterSums:
         initial = recording.info.initial or 0
         if violation := _find_read_out_of_bounds(initial, adds, reads):
             return violation
-        if recording.info.is_counterexample:
+        if recording.info.setup.is_counterexample:
             return result_of_prefix(reads)
         return _judge_final_sums(recording, initial, adds, reads)
 

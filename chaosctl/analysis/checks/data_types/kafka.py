@@ -59,7 +59,7 @@ class Kafka:
         counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
         if violation := next(history.violations(), None):
             return violated(violation.why, *violation.evidence, **counts)
-        if recording.info.is_counterexample:
+        if recording.info.setup.is_counterexample:
             return result_of_prefix(history.polls)
         why = history.why_final_polls_incomplete(recording)
         if why is not None:

@@ -66,7 +66,7 @@ class SetFull:
         initial = recording.info.initial or []
         if violation := _find_invalid_read(adds, reads, initial):
             return violation
-        if recording.info.is_counterexample:
+        if recording.info.setup.is_counterexample:
             return result_of_prefix(reads)
 
         finals = final_reads_of(recording, adds, reads)

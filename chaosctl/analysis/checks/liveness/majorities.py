@@ -58,7 +58,7 @@ class MajorityGoesOn:
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        if not recording.info.peers:
+        if not recording.info.service.peers:
             return not_applicable(recording, "This check needs a service with three or more peers that fail over.")
         if finding := most_severe([*_judge_election(recording), _judge_store(recording)]):
             is_unsure = events_of(recording, PastNetwork)
@@ -72,7 +72,7 @@ class MajorityGoesOn:
 
 def single_points_of_failure(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each node or group without which a store has served nothing for `recovery_timeout`."""
-    timeout_ns = recording.info.recovery_timeout_ns
+    timeout_ns = recording.info.timing.recovery_timeout_ns
     lasting = {each.nodes: each for each in _stopping_absences(recording) if each.length_ns >= timeout_ns}
     for nodes, absence in lasting.items():
         names = name_nodes(sorted(nodes))
@@ -99,7 +99,7 @@ class _Standstill(NamedTuple):
 
     def is_proven(self, recording: Recording) -> bool:
         """Return whether it lasted for `recovery_timeout`, and a busy machine left the nodes most of that time."""
-        timeout_ns = recording.info.recovery_timeout_ns
+        timeout_ns = recording.info.timing.recovery_timeout_ns
         undisturbed_ns = self.length_ns - time_lost_ns(recording, self.start_ns, self.end_ns)
         return self.length_ns >= timeout_ns and undisturbed_ns >= MIN_ELAPSED_SHARE * timeout_ns
 
@@ -111,9 +111,9 @@ class _Standstill(NamedTuple):
 
 
 def _judge_election(recording: Recording) -> Iterator[CheckResult]:
-    if not recording.info.peers_elect:
+    if not recording.info.service.peers_elect:
         return
-    timeout_ns = recording.info.recovery_timeout_ns
+    timeout_ns = recording.info.timing.recovery_timeout_ns
     victories_ns = {term.start_ns for term in terms_of(recording)}
     for with_starting in (False, True):
         for each in _times_without_leader(recording, with_starting=with_starting):
@@ -137,7 +137,7 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
 def _longest_first_miss_ns(recording: Recording) -> int:
     """Return the longest time without a leader in a step that was repeated. It is no failure, but it is downtime."""
     repeated = first_tries(recording)
-    if not (repeated and recording.info.peers_elect):
+    if not (repeated and recording.info.service.peers_elect):
         return 0
     standstills = _times_without_leader(recording, with_starting=False)
     return max((each.length_ns for each in standstills if each.fault.row.name in repeated), default=0)
@@ -171,7 +171,7 @@ def _times_without_leader(recording: Recording, *, with_starting: bool) -> Itera
             if remaining:
                 current = current._replace(nodes=remaining, end_ns=interval.end_ns)
                 continue
-        if nodes := interval.leaderless_majority(among=recording.info.peers):
+        if nodes := interval.leaderless_majority(among=recording.info.service.peers):
             if current:
                 yield current
             current = _Standstill(nodes, interval.start_ns, interval.end_ns, interval.latest_fault)
@@ -206,7 +206,7 @@ def _intervals_under_faults(recording: Recording, *, with_starting: bool) -> Ite
             start_ns,
             end_ns,
             latest_fault=active[-1],
-            cluster=ClusterState(info.nodes, info.peers, [fault.row for fault in active], ended, down),
+            cluster=ClusterState(info.nodes, info.service.peers, [fault.row for fault in active], ended, down),
             leaders={term.node for term in begun if start_ns < term.end_ns},
             last_leader=begun[-1].node,
         )
@@ -226,15 +226,15 @@ def _judge_store(recording: Recording) -> CheckResult | None:
     longest: dict[str, _Standstill] = {}
     for absence in absences:  # The last one of each node remains: a proven one if there is any, and the longest.
         longest |= dict.fromkeys(absence.nodes, absence)
-    if len(longest) < len(info.peers):
+    if len(longest) < len(info.service.peers):
         return None
     cited = [each for each in sorted(absences, key=lambda each: each.start_ns) if each in longest.values()]
     finding = violated(
         f"Whichever node was away, the others served nothing: {', '.join(each.phrase for each in cited)}.",
         *(each.evidence(f"nothing was served without {name_nodes(sorted(each.nodes))}") for each in cited),
     )
-    if any(each.length_ns < info.recovery_timeout_ns for each in cited):
-        timeout_s = info.recovery_timeout_ns / NS_PER_S
+    if any(each.length_ns < info.timing.recovery_timeout_ns for each in cited):
+        timeout_s = info.timing.recovery_timeout_ns / NS_PER_S
         return as_suspected(finding, f"To see whether they go on, let each outlast recovery_timeout ({timeout_s:g} s).")
     is_proven = all(each.is_proven(recording) for each in cited)
     return finding if is_proven else suspected_on_busy_machine(finding, recording)
@@ -243,7 +243,7 @@ def _judge_store(recording: Recording) -> CheckResult | None:
 def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
     """Yield each fault that alone took a minority away, if clients asked the other nodes and got no answer."""
     info = recording.info
-    if not info.peers:
+    if not info.service.peers:
         return
     faults = Phases.of(recording).faults
     for fault in faults:
@@ -255,11 +255,11 @@ def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
         in_effect_ns = start_ns + FAULT_ONSET_NS
         down = nodes_down_at(recording, in_effect_ns)
         ended = _rows_ended_by(faults, start_ns)
-        away = ClusterState(info.nodes, info.peers, [fault.row], ended, down).absent_minority()
+        away = ClusterState(info.nodes, info.service.peers, [fault.row], ended, down).absent_minority()
         if not away:
             continue
 
-        others = set(info.peers) - away
+        others = set(info.service.peers) - away
         attempts = _calls_sent_to(recording, others, in_effect_ns, end_ns)
         has_served = any(call.is_answered and call.node in others and call.ended_ns <= end_ns for call in attempts)
         if len(attempts) >= MIN_ATTEMPTS and not has_served:

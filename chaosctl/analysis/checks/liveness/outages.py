@@ -69,12 +69,13 @@ def find_outage(recording: Recording) -> CheckResult | None:
         return untested(f"{why} {advice}", *evidence)
 
     # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
-    may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < to_ns(recording.info.recovery)
+    recovery_ns = to_ns(recording.info.timing.recovery)
+    may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
     with_advice = f"{why} {longer_recovery_advice(outage.timeout_ns)}" if may_need_longer else why
     if not worst.is_required:
         return untested(with_advice, *evidence)
     if _always_timed_out(recording, worst):
-        return as_suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
+        return as_suspected(untested(why, *evidence), recording.info.timing.timeout_advice or timeout_advice(recording))
     if _may_have_lost_each_attempt(recording, outage, worst):
         advice = f"The network may have lost each attempt. {longer_recovery_advice(outage.timeout_ns)}"
         return as_suspected(untested(why, *evidence), advice)
@@ -85,7 +86,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
         since_ns=outage.since_ns,
         until_ns=outage.until_ns,
         # A database or broker that is still down excuses the system. One of its own nodes does not.
-        waits_for=recording.info.server_nodes,
+        waits_for=recording.info.service.server_nodes,
         # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
         needs_ns=outage.timeout_ns // 2,
     )
@@ -95,7 +96,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
 
 
 def _damage_advice(recording: Recording, outage: NotRecovered) -> str | None:
-    if "no-failover" in recording.info.promises and damaged_nodes(recording, outage.until_ns):
+    if "no-failover" in recording.info.contract.promises and damaged_nodes(recording, outage.until_ns):
         return 'With promise = "no-failover", the others may depend on the damaged node. Damage a follower instead.'
     return None
 
@@ -145,7 +146,7 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
     """Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait."""
     info = recording.info
     had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
-    return operation.error == "net-timeout" and info.is_lossy and info.sees_messages and had_few_attempts
+    return operation.error == "net-timeout" and info.setup.is_lossy and info.sees_messages and had_few_attempts
 
 
 # Wording.
@@ -175,7 +176,7 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOper
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
-    if recording.info.is_stepwise and earlier_faults:
+    if recording.info.setup.is_stepwise and earlier_faults:
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S

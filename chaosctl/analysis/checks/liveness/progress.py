@@ -73,7 +73,7 @@ class Progress:
             if finding := find(recording):
                 return finding
 
-        if recording.info.has_clients and not any(call.is_answered for call in calls_of(recording)):
+        if recording.info.load.has_clients and not any(call.is_answered for call in calls_of(recording)):
             return too_few_answers(recording, "No node served any operation.")
         refusing = {node for node in damaged_nodes(recording) if failed_final_reads(recording, node)}
         if excused := sorted(refusing | nodes_that_stayed_down(recording)):
@@ -112,7 +112,7 @@ def _find_dead_server(recording: Recording) -> CheckResult | None:
     """Find a database or broker that chaosctl could not restart. It is not under test, so the result is unknown."""
     exits_during_start = [event for event in events_of(recording, Exited) if event.was_starting]
     for failed_start in (*exits_during_start, *events_of(recording, NoInitOk)):
-        if failed_start.node in recording.info.server_nodes and not _became_ready(recording, failed_start):
+        if failed_start.node in recording.info.service.server_nodes and not _became_ready(recording, failed_start):
             advice = "See its stderr.log, or raise its start_timeout."
             return untested(f"chaosctl could not start the server {failed_start.node} again. {advice}")
     return None
@@ -127,7 +127,7 @@ def _find_failed_exit(recording: Recording) -> CheckResult | None:
     why = f"{_exit_evidence(first).text}."
     if also := sorted({event.node for event in exits} - {first.node}):
         why += f" {abbreviate(also)} exited too."
-    if recording.info.is_stepwise and (fault := last_fault_before(first.time, recording)):
+    if recording.info.setup.is_stepwise and (fault := last_fault_before(first.time, recording)):
         why += f" The last fault was {fault.row.name}."
     restart_may_help = not first.was_starting and not first.error.startswith(USER_ERROR_PREFIX)
     if restart_may_help:
@@ -150,7 +150,7 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
     """Find a simulated node that was running, and broke its promise to answer each request."""
     # An ignored request makes its client time out. Without a timeout, we need not search the message log.
     has_timeouts = any(call.error == "net-timeout" for call in calls_of(recording))
-    if not (recording.info.always_answers and recording.info.is_simulated and has_timeouts):
+    if not (recording.info.contract.always_answers and recording.info.setup.is_simulated and has_timeouts):
         return None
     ignored = ignored_in_simulation(recording)
     return report_ignored_requests(recording, ignored, although="it was running") if ignored else None
@@ -174,7 +174,7 @@ def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
         since_ns=first.invoked.time,
         waits_for=recording.info.nodes,
         # A lock of an unfinished request may explain the refusals for a while.
-        needs_ns=to_ns(max(recording.info.timeout, recording.info.recovery)),
+        needs_ns=to_ns(max(recording.info.timeout, recording.info.timing.recovery)),
         refused=len(calls),
     )
 
@@ -192,7 +192,7 @@ def _find_garbled_answer(recording: Recording) -> CheckResult | None:
 def _failed_exits(recording: Recording) -> list[Exited]:
     """Return the exits that count against the system. If nodes may exit, they must still be able to start."""
     unexpected = [event for event in events_of(recording, Exited) if not event.expected and event.bug is None]
-    if recording.info.tolerates_exits:
+    if recording.info.contract.tolerates_exits:
         return [event for event in unexpected if not _became_ready(recording, event)]
     return unexpected
 

@@ -135,7 +135,7 @@ def _held_message_advice(recording: Recording) -> str:
         return REDELIVER_ADVICE  # More time does not help a dead letter.
     # We cannot know how long the delivery will take. This grace period was too short, so suggest twice as much.
     # If it was even shorter than the time that the system may need to recover from a fault, double that time instead.
-    return time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
+    return time_advice({"grace": 2 * max(recording.info.grace, recording.info.timing.recovery)})
 
 
 def _find_excess_delivery(recording: Recording) -> Redelivered | None:

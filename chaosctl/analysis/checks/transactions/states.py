@@ -36,7 +36,7 @@ class MonotoneStates:
     needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        if not recording.info.states:
+        if not recording.info.vocabulary.states:
             return not_applicable(recording, "The pattern does not declare an order of states.")
         histories = _reports_by_subject(recording)
         if not histories:
@@ -44,7 +44,7 @@ class MonotoneStates:
 
         inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
         for (node, subject), reports in histories.items():
-            if transition := _find_forbidden_transition(reports, recording.info.states):
+            if transition := _find_forbidden_transition(reports, recording.info.vocabulary.states):
                 first, second = (report.text for report in transition)
                 change = f"{first} twice" if first == second else f"{first}, and later as {second}"
                 why = f"{node} reported {subject} as {change}."
@@ -82,7 +82,7 @@ class _StateReport(RecordedEvent):
 
 def _reports_by_subject(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
     """Return the reports by (node, subject), in order. States outside the table, such as repairs, are skipped."""
-    table = recording.info.states
+    table = recording.info.vocabulary.states
     event_names = [state.split()[0] for state in table]
     rows = node_events(recording, *event_names)
     histories: dict[tuple[str, str], list[_StateReport]] = {}

@@ -37,7 +37,7 @@ from chaosctl.analysis.history.files.folder import (
 from chaosctl.analysis.history.files.log_files import StoredRows, count_rows, read_operations, read_rows
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.files.search_documents import BaselineComparison, Step
-from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.recording import INFO_GROUPS, Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
@@ -103,7 +103,7 @@ def read_run(folder: Path) -> StoredRun:
         safe_join(folder, name)  # Rejects links and special files.
 
     metadata = _read_run_json(folder)
-    info = validate_json(folder / RUN_FILE, metadata["declared"], RunInfo)
+    info = _parse_info(folder / RUN_FILE, metadata["declared"])
     recording = read_recording(folder, info)
     _validate_runner_events(folder / EVENTS_FILE, recording.events)
     recording.notes = _damaged_logs(folder, metadata)
@@ -171,6 +171,13 @@ def read_recording(folder: Path, info: RunInfo) -> Recording:
         faults=list(read_rows(folder / FAULTS_FILE, FaultRow)),
         messages=lambda: read_rows(folder / MESSAGES_FILE, MessageRow),
     )
+
+
+def _parse_info(path: Path, declared: Any) -> RunInfo:
+    """Undo `flatten_info`. Each struct takes its own fields from the table, and ignores the others."""
+    info = validate_json(path, declared, RunInfo)
+    groups = {name: validate_json(path, declared, group) for name, group in INFO_GROUPS.items()}
+    return msgspec.structs.replace(info, **groups)
 
 
 def _read_run_json(folder: Path) -> dict[str, Any]:

@@ -54,9 +54,9 @@ def compare_key_value(recording: Recording) -> Visibility:
     writes, reads = split_key_value(recording)
     visibility = _with_reported_losses(recording, _compare_values(recording, writes, reads))
     # A write is not lost if the store's promise allows its absence.
-    if "cache" in recording.info.promises:
+    if "cache" in recording.info.contract.promises:
         visibility.lost = set()
-    elif "eventual" in recording.info.promises:
+    elif "eventual" in recording.info.contract.promises:
         visibility.lost = {write for _read, write in eventually_lost(recording, writes, reads)}
     return visibility
 
@@ -131,7 +131,7 @@ def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]
     """
 
     def is_newer(write: Write, other: Write) -> bool:
-        has_one_order = recording.info.shares_database or write.call.last.node == other.call.last.node
+        has_one_order = recording.info.service.shares_database or write.call.last.node == other.call.last.node
         return has_one_order and write.invocation_index > other.ack_index
 
     possible_writes: defaultdict[tuple[str, Hashable], list[Write]] = defaultdict(list)  # By key and value.

@@ -12,12 +12,13 @@ from chaosctl.analysis.history.files import folder
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run, require_whole_logs
+from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.support.errors import BadInput
 from tests.analysis.checks.recording_builder import make_run_info
 from tests.logs import read_log, write_log
 
-RUN_INFO = make_run_info(nodes=2, placement={"voter": ("n1",)})
+RUN_INFO = make_run_info(nodes=2, placement={"voter": ("n1",)}, members=("n1",), is_scripted=True)
 
 
 def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **overrides):
@@ -29,7 +30,7 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
     recorder.event(EventRow(time=1, node="n1", event="voted", id="n1/0/0"))
     recorder.message(MessageRow(time=1, id=1, status="dropped", why="cut"))
     recorder.close()
-    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(RUN_INFO)} | overrides
+    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(flatten_info(RUN_INFO))} | overrides
     folder.write_json(path / "run.json", {"rows": recorder.row_counts()} | content)
     return path
 
