@@ -26,6 +26,13 @@ FaultPhase = Literal["armed", "applied", "healed", "never"]
 - `never`: it did not start at all.
 """
 
+# Parts of the `why` of a row "never". The verdict chooses its advice by them, also for stored runs.
+TOO_FEW_MATCHED = "but only"
+NONE_MATCHED = "none matched"
+POINT_NOT_REACHED = "its point was never reached"
+PASSES_COUNT_FROM_ZERO = "Passes count from time 0"
+FOLLOWS_FAULT = "it follows"
+
 
 class FaultRow(Hit, kw_only=True):
     """A change in the state of a fault. The row "applied" has the whole `Hit`, and later rows have only its targets."""

@@ -30,7 +30,14 @@ from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
 from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
-from chaosctl.faults.row import FaultPhase, FaultRow, as_recorded
+from chaosctl.faults.row import (
+    FOLLOWS_FAULT,
+    PASSES_COUNT_FROM_ZERO,
+    POINT_NOT_REACHED,
+    FaultPhase,
+    FaultRow,
+    as_recorded,
+)
 from chaosctl.faults.targets import resolve_target
 from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.faults.wording import Names
@@ -76,7 +83,7 @@ class Schedule:
         self._planned = plan_faults(self._faults, self._control.random, self._load_ns)
         for planned in self._planned:
             # This reason stays only if the fault is never scheduled: `_schedule` replaces it.
-            planned.why_not_started = f'it follows "{planned.fault.after}", which did not end'
+            planned.why_not_started = f'{FOLLOWS_FAULT} "{planned.fault.after}", which did not end'
             if planned.fault.after is None:
                 self._schedule(planned, 0)
 
@@ -406,10 +413,10 @@ class Schedule:
         for node in nodes:
             self._arm_to_act(planned, point, node)
         planned.windows.clear()
-        planned.why_not_started = "its point was never reached"
+        planned.why_not_started = POINT_NOT_REACHED
         if (planned.fault.at or planned.fault.after) and not planned.fault.file_point:
             planned.why_not_started = (
-                f"pass number {point.nth} of its point did not come after the fault was due. Passes count from time 0"
+                f"pass number {point.nth} of its point did not come after the fault was due. {PASSES_COUNT_FROM_ZERO}"
             )
 
     def _arm_to_act(self, planned: PlannedFault, point: TriggerPoint, node: str) -> None:

@@ -26,6 +26,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels, has_label
 from chaosctl.faults.network.link import LinkEnds
+from chaosctl.faults.row import NONE_MATCHED, TOO_FEW_MATCHED
 from chaosctl.faults.targets import asks_for_leader, name_matcher, resolve_target, sort_nodes
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
@@ -86,8 +87,8 @@ class Trigger:
         """Explain why the trigger has not fired, for the report."""
         # If each link or request has its own count, report the one that came closest to `nth`.
         best_count = max(self._match_counts.values(), default=0)
-        matches = f"only {best_count}" if best_count else "none"
-        reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
+        matches = f"{TOO_FEW_MATCHED} {best_count} matched" if best_count else f"but {NONE_MATCHED}"
+        reason = f"it waits for {self._describe_wanted()}, {matches}"
         hint = self._seen_labels.hint(self.when.message)
         return f"{reason}. {hint}" if hint else reason
 

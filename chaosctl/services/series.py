@@ -113,7 +113,7 @@ class _Series:
             drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
         first = self._run_to_verdict(self.first_plan, DEFAULT_PLAN)
         self._save_reproduction(first)
-        self.state.notes += [note for note in untested_notes(first.recording) if CRASH_POINTS not in note]
+        self.state.notes += untested_notes(first.recording, tried_elsewhere=[CRASH_POINTS])
 
         self._why_no_points = why_no_crash_points(self.points.experiment)
         if not self._why_no_points and not can_filter():

@@ -75,11 +75,6 @@ def time_text(time_ns: int) -> str:
     return f"{time_ns / NS_PER_S:.3f} s" if time_ns >= 0 else "during the start"
 
 
-def with_full_stop(text: str) -> str:
-    """Return a text with a full stop. This is for what a user or an exception wrote, which may have one already."""
-    return text if text.endswith(".") else f"{text}."
-
-
 def client_name(operation: Operation) -> str:
     """Return "c3", or "process 3" in an imported history, which has no client names."""
     return operation.client or f"process {operation.process}"

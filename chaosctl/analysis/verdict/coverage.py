@@ -56,7 +56,14 @@ from chaosctl.analysis.verdict.steady_state import why_not_steady
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.partition import Partition
-from chaosctl.faults.row import FaultRow
+from chaosctl.faults.row import (
+    FOLLOWS_FAULT,
+    NONE_MATCHED,
+    PASSES_COUNT_FROM_ZERO,
+    POINT_NOT_REACHED,
+    TOO_FEW_MATCHED,
+    FaultRow,
+)
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -67,11 +74,11 @@ BUSY_MACHINE = "busy-machine"
 IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 
 START_ADVICE = {
-    "but only": "Lower when.nth, or raise duration",
-    "none matched": "Change its `when`",
-    "never reached": "Change its `when`",
-    "count from time 0": "Use when.nth alone, without `at` or `after`",
-    "it follows": "Let that fault end earlier, or raise duration",
+    TOO_FEW_MATCHED: "Lower when.nth, or raise duration",
+    NONE_MATCHED: "Change its `when`",
+    POINT_NOT_REACHED: "Change its `when`",
+    PASSES_COUNT_FROM_ZERO: "Use when.nth alone, without `at` or `after`",
+    FOLLOWS_FAULT: "Let that fault end earlier, or raise duration",
 }
 """How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write it."""
 

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Check, Timing, harm_of, timing_of
-from chaosctl.analysis.checks.evidence import with_full_stop
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
@@ -33,7 +32,7 @@ from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import plural
+from chaosctl.support.text import as_sentence, plural
 from chaosctl.support.user_code import is_user_file
 
 ENDED_EARLY = "The run ended early, so this has no result."
@@ -65,7 +64,7 @@ def judge(
         exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
     why = reason.text
     if remark.text:
-        why = f"{with_full_stop(reason.text)} {remark.text}"  # The reason may come from the user's own check.
+        why = f"{as_sentence(reason.text)} {remark.text}"  # The reason may come from the user's own check.
 
     disturbance = _disturbance(recording, [*doubts, *checks.values(), *thresholds])
     return VerdictDocument(

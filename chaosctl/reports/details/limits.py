@@ -1,6 +1,6 @@
 """What a run has not tried, not checked or not seen, which limits what its pass means."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import product
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
@@ -33,10 +33,14 @@ from chaosctl.support.units import NS_PER_S
 MAX_LISTED_DAMAGES = 3
 
 
-def untested_notes(recording: Recording) -> list[str]:
-    """Return a sentence for each reason why faults, checks, operations or traffic were left out."""
+def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = ()) -> list[str]:
+    """Return a sentence for each reason why faults, checks, operations or traffic were left out.
+
+    `tried_elsewhere` names the faults that need no note, because another run covers them.
+    """
+    untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
     notes = [*_adaptations(recording), *blind_spots(recording)]
-    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", not_tried(recording))):
+    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", untried)):
         for why in dict.fromkeys(reasons.values()):
             names = ", ".join(name for name in reasons if reasons[name] == why)
             notes.append(f"{title}: {names} ({why.rstrip('.')}).")

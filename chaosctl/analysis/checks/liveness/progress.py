@@ -15,7 +15,7 @@ Other checks look for wrong answers, which a dead system never gives. This one f
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence, with_full_stop
+from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
 from chaosctl.analysis.checks.liveness.outages import find_outage
 from chaosctl.analysis.history.calls import calls_of
@@ -36,7 +36,7 @@ from chaosctl.analysis.verdict.advice import error_text, too_few_answers
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.errors import USER_ERROR_PREFIX
-from chaosctl.support.text import abbreviate
+from chaosctl.support.text import abbreviate, as_sentence
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_SHOWN_EXITS = 6
@@ -96,7 +96,7 @@ class NoExceptions:
     def judge(self, recording: Recording) -> CheckResult:
         if deaths := events_of(recording, Died):
             first = deaths[0]
-            why = f"{first.node} {with_full_stop(first.why)}"
+            why = f"{first.node} {as_sentence(first.why)}"
             return violated(why, timed_evidence(f"{first.node} ended on its own", first.time))
         if not events_of(recording, Started):
             return untested("No node was started.")

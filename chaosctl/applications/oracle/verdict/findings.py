@@ -29,6 +29,7 @@ from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
 from chaosctl.applications.records.trials import WarmUp
 from chaosctl.services.experiment.application_model import ApplicationExpect
+from chaosctl.support.text import as_sentence
 
 IGNORE_FIRST = (
     "Settle the differences to review first, and then run `chaosctl check`. The lines below may change, "
@@ -219,7 +220,7 @@ def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: S
         yield first.symptom.doubt
     if not any(suspect.name in repeated for suspect in group):
         why = search.why_not_repeated or "its message did not come, or it was no suspect during the search"
-        yield f"It was not repeated on new servers: {why.removesuffix('.')}."
+        yield f"It was not repeated on new servers: {as_sentence(why)}"
     elif not repeated.get(first.name):
         yield "It did not happen again on new servers, so it needs an earlier fault or a rare order."
 
