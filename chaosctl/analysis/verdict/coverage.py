@@ -56,7 +56,14 @@ from chaosctl.analysis.verdict.steady_state import why_not_steady
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.partition import Partition
-from chaosctl.faults.row import FaultRow
+from chaosctl.faults.row import (
+    FOLLOWS_FAULT,
+    NONE_MATCHED,
+    PASSES_COUNT_FROM_ZERO,
+    POINT_NOT_REACHED,
+    TOO_FEW_MATCHED,
+    FaultRow,
+)
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -67,11 +74,11 @@ BUSY_MACHINE = "busy-machine"
 IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 
 START_ADVICE = {
-    "but only": "Lower when.nth, or raise duration",
-    "none matched": "Change its `when`",
-    "never reached": "Change its `when`",
-    "count from time 0": "Use when.nth alone, without `at` or `after`",
-    "it follows": "Let that fault end earlier, or raise duration",
+    TOO_FEW_MATCHED: "Lower when.nth, or raise duration",
+    NONE_MATCHED: "Change its `when`",
+    POINT_NOT_REACHED: "Change its `when`",
+    PASSES_COUNT_FROM_ZERO: "Use when.nth alone, without `at` or `after`",
+    FOLLOWS_FAULT: "Let that fault end earlier, or raise duration",
 }
 """How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write it."""
 
@@ -116,7 +123,7 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
         untested_gaps = [CoverageGap(OVERLOADED, overload)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
-        if recording.info.is_stepwise:
+        if recording.info.setup.is_stepwise:
             untested_gaps += _gaps("unsteady", why_not_steady(recording))
     else:
         untested_gaps += _gaps_of_ineffective_faults(recording)
@@ -156,7 +163,7 @@ def was_stopped(recording: Recording) -> bool:
 
 def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
     """Return whether chaosctl has drawn this action together with a partition, in which it need not succeed."""
-    if not recording.info.has_drawn_faults:
+    if not recording.info.setup.has_drawn_faults:
         return False
     for step in recorded_steps(recording):
         first = step.faults[0]
@@ -188,7 +195,7 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
 def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
     if not any(row.touched for row in recording.faults):
         yield "No fault of this seed had an effect."
-    if recording.info.has_clients and not any(row.type == "ok" for row in recording.operations):
+    if recording.info.load.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield "No operation succeeded with this seed."
 
 
@@ -296,7 +303,7 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     """
     if recording.info.subject_kind == "pattern":
         return False
-    if recording.info.is_stepwise and rows[-1].met_no_traffic:
+    if recording.info.setup.is_stepwise and rows[-1].met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
         # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
         return not rows[0].fault.targets_certain_messages(rows[0])
@@ -311,12 +318,12 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
-    if not recording.info.has_clients:
+    if not recording.info.load.has_clients:
         return
     rows = [row for row in recording.operations if not row.final]
     if not rows:
         advice = advice_for_more_operations(recording)
-        if recording.info.is_scripted:  # A step with `at` is always sent.
+        if recording.info.load.is_scripted:  # A step with `at` is always sent.
             advice = "Change `when` in workload.script."
         # If the run was interrupted, the workload is not to blame.
         yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
@@ -332,7 +339,7 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
     A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
     """
     faults = fault_periods(recording, end_of_run_ns(recording))
-    may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load_keys
+    may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load.load_keys
     if not (faults and may_pause) or any(row.phase == "armed" for row in recording.faults):
         return
     calls = calls_of(recording)

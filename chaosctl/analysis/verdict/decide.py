@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Check, Timing, harm_of, timing_of
-from chaosctl.analysis.checks.evidence import with_full_stop
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
@@ -33,7 +32,7 @@ from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import plural
+from chaosctl.support.text import as_sentence, plural
 from chaosctl.support.user_code import is_user_file
 
 ENDED_EARLY = "The run ended early, so this has no result."
@@ -65,7 +64,7 @@ def judge(
         exit_code, remark = ExitCode.UNKNOWN, _Reason("")  # A file may expect "unknown", but not for this reason.
     why = reason.text
     if remark.text:
-        why = f"{with_full_stop(reason.text)} {remark.text}"  # The reason may come from the user's own check.
+        why = f"{as_sentence(reason.text)} {remark.text}"  # The reason may come from the user's own check.
 
     disturbance = _disturbance(recording, [*doubts, *checks.values(), *thresholds])
     return VerdictDocument(
@@ -96,7 +95,7 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
 def skipped_checks(recording: Recording) -> dict[str, str]:
     """Return the optional checks whose needs the recording does not meet, each with the reason."""
     skipped = {}
-    for name in recording.info.optional_checks:
+    for name in recording.info.contract.optional_checks:
         for need in load_check(name).needs:
             if unknown := need.unmet_in(recording):
                 skipped[name] = unknown.why
@@ -111,19 +110,19 @@ def _collect_results(
 ) -> tuple[dict[str, CheckResult], list[ThresholdResult], list[CoverageGap]]:
     """Return the three things that go into the verdict. What this run cannot decide is unknown in them."""
     is_stopped = was_stopped(recording)
-    if recording.info.is_counterexample:
+    if recording.info.setup.is_counterexample:
         checks = _judge_counterexample(recording, expect, check_names)
         thresholds, gaps = [], []
     else:
         checks = _judge_checks(recording, expect, check_names)
         thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-        gaps = coverage_gaps(recording, is_drawn=recording.info.has_drawn_faults, is_stopped=is_stopped)
+        gaps = coverage_gaps(recording, is_drawn=recording.info.setup.has_drawn_faults, is_stopped=is_stopped)
 
     if is_stopped:
         checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
         # A threshold is about the whole run, whose rest could have met or missed it.
         thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
-    elif recording.info.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
+    elif recording.info.load.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
         thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
     return checks, thresholds, gaps
 
@@ -154,7 +153,7 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
     """Return the checks that can find a violation in the beginning of a run whose times are made up."""
     names = list(check_names)
-    if not info.tolerates_exits:
+    if not info.contract.tolerates_exits:
         names.append("no-exceptions")
     timings = {name: timing_of(load_check(name, pattern=info.pattern)) for name in dict.fromkeys(names)}
     return [name for name, timing in timings.items() if timing not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)]
@@ -292,7 +291,7 @@ def _with_overriding_reason(
             overloads = [doubt for doubt in doubts if doubt.cause == OVERLOADED]
             others = [doubt for doubt in doubts if doubt.cause != OVERLOADED]
             return [*overloads, _reason_from(name, check), *others]
-    advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
+    advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
         return [_Reason(advice, cause="short-timeouts"), *doubts]
     return doubts

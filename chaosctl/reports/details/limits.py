@@ -1,6 +1,6 @@
 """What a run has not tried, not checked or not seen, which limits what its pass means."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import product
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
@@ -33,10 +33,14 @@ from chaosctl.support.units import NS_PER_S
 MAX_LISTED_DAMAGES = 3
 
 
-def untested_notes(recording: Recording) -> list[str]:
-    """Return a sentence for each reason why faults, checks, operations or traffic were left out."""
+def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = ()) -> list[str]:
+    """Return a sentence for each reason why faults, checks, operations or traffic were left out.
+
+    `tried_elsewhere` names the faults that need no note, because another run covers them.
+    """
+    untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
     notes = [*_adaptations(recording), *blind_spots(recording)]
-    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", not_tried(recording))):
+    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", untried)):
         for why in dict.fromkeys(reasons.values()):
             names = ", ".join(name for name in reasons if reasons[name] == why)
             notes.append(f"{title}: {names} ({why.rstrip('.')}).")
@@ -46,7 +50,7 @@ def untested_notes(recording: Recording) -> list[str]:
 def not_checked(recording: Recording) -> dict[str, str]:
     """Return the default checks that do not fit this service, each with the reason."""
     why = 'they need terms: if the leader tells its term, add answer = "term" to `leader`'
-    without_terms = {} if recording.info.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
+    without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
     return without_terms | skipped_checks(recording)
 
 
@@ -122,7 +126,7 @@ def _sync_error_notes(recording: Recording) -> Iterator[str]:
         if is_during_error and set(error.row.targets) & set(cut.row.targets):
             return
 
-    when = " and `at`" if recording.info.is_stepwise else ", before that fault ends"
+    when = " and `at`" if recording.info.setup.is_stepwise else ", before that fault ends"
     yield (
         f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
         f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'
