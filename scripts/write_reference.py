@@ -37,7 +37,7 @@ from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.fault_table import FaultTable, Match, When
 from chaosctl.experiment.promises import PROMISES
-from chaosctl.experiment.table import Table
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.targets import EntryField, TargetField
 from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
 from chaosctl.experiment.toml.type_hints import dict_value_type, is_duration, is_share, list_item_type, union_members
@@ -86,7 +86,7 @@ TYPE_NAMES = (
 class Key(NamedTuple):
     """A row in a table of keys."""
 
-    table: type[Table]
+    table: type[TableModel]
     attribute: str
     path: tuple[str | int, ...]
     """Where the key is, or would be, in `file`."""
@@ -142,7 +142,7 @@ def keys(directive: re.Match[str]) -> Iterator[Key]:
         yield Key(table, attribute, path, file, example, default_on_page or default or declared, meaning)
 
 
-def attribute_of(table: type[Table], key: str) -> str:
+def attribute_of(table: type[TableModel], key: str) -> str:
     """Return the name of the field that holds a key."""
     return {field.alias or name: name for name, field in table.model_fields.items()}[key]
 
@@ -176,7 +176,7 @@ def _merged(whole: TomlTable, part: TomlTable) -> TomlTable:
     return whole | part | {key: _merged(whole[key], part[key]) for key in shared}
 
 
-def _table_with(path: Sequence[Any], file: TomlTable) -> type[Table]:
+def _table_with(path: Sequence[Any], file: TomlTable) -> type[TableModel]:
     """Return the class of the table that has the key at this path, in the simplest subject that has such a key."""
     for subject in reversed(SUBJECTS):
         with suppress(KeyError):
@@ -186,7 +186,7 @@ def _table_with(path: Sequence[Any], file: TomlTable) -> type[Table]:
     raise KeyError(path)
 
 
-def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[Table]:
+def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[TableModel]:
     """Return the class of the table at this path below `table`, whose parsed TOML is `value`."""
     for step in path:
         value = value[step] if isinstance(step, int) else value.get(step, {})
@@ -198,7 +198,7 @@ def _table_at(table: Any, path: Sequence[Any], value: Any) -> type[Table]:
             table = model.DISTRIBUTIONS[value["distribution"]]
         elif table is TrialTable:
             table = TRIALS[value["kind"]]
-    return cast("type[Table]", table)
+    return cast("type[TableModel]", table)
 
 
 def _key_row(key: Key) -> tuple[str, ...]:

@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
@@ -53,6 +54,21 @@ REGISTRIES = {
 """The only files that may name a module of an extension above them, as a string."""
 
 MAX_BROAD_EXCEPTS = 7
+
+SHARED_CLASS_NAMES = {
+    # A fault, and the message that tells a node of it. The third `Disk` is the storage that they affect.
+    "Clock": 2,
+    "Disconnect": 2,
+    "Disk": 3,
+    "Operator": 2,
+    # One concept, as two packages see it.
+    "AnsweredEarly": 2,
+    "Envelope": 2,
+    "Route": 2,
+    # One is public, and counterexamples record the name of the other.
+    "Log": 2,
+}
+"""The names that several classes may have, with the number of those classes."""
 
 
 @cache
@@ -264,3 +280,14 @@ def test_no_code_outside_the_faults_knows_a_kind_by_its_name() -> None:
         if is_wrong and not path.is_relative_to(SOURCE / "faults"):
             places.append(f"{path}:{node.lineno}")
     assert not places
+
+
+def test_a_class_name_means_one_thing() -> None:
+    """Patterns are exempt, because each uses the names of its paper."""
+    names: Counter[str] = Counter()
+    for path, tree in parse_modules().items():
+        if not path.is_relative_to(SOURCE / "patterns"):
+            names.update(node.name for node in tree.body if isinstance(node, ast.ClassDef))
+
+    shared = {name: count for name, count in names.items() if count > 1 and not name.startswith("_")}
+    assert shared == SHARED_CLASS_NAMES

@@ -71,7 +71,7 @@ class LazyCommandGroup(TyperGroup):
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
         # These placeholders only supply names and short help. `get_command` builds the real command.
-        self.commands = {name: Command(name, short_help=entry.short_help) for name, entry in COMMANDS.items()}
+        self.commands = {name: DocumentedCommand(name, short_help=entry.short_help) for name, entry in COMMANDS.items()}
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
         """Import and build a command, or return None if the name is unknown."""
@@ -86,7 +86,7 @@ class LazyCommandGroup(TyperGroup):
         single_command_app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
         register = single_command_app.command(
             cmd_name,
-            cls=Command,
+            cls=DocumentedCommand,
             short_help=entry.short_help,
             epilog=EXIT_CODES_HELP if cmd_name in {"run", "test"} else None,
             hidden=cmd_name == "node",
@@ -108,7 +108,7 @@ class LazyCommandGroup(TyperGroup):
         _write_options(self, ctx, formatter)
 
 
-class Command(TyperCommand):
+class DocumentedCommand(TyperCommand):
     """A command whose arguments are explained in its docstring, one paragraph per line."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:

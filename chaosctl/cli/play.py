@@ -22,7 +22,7 @@ from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.play.engine import Engine
 from chaosctl.play.game import Game
 from chaosctl.play.live import Live
-from chaosctl.play.server import Result, Server
+from chaosctl.play.server import GameServer, Result
 from chaosctl.play.simulated import Simulated
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full, screen
@@ -56,7 +56,7 @@ def play(
         _list_challenges()
         return
     game = Game(experiment, overrides or [], on_processes=processes)
-    with Server(port) as server, recorded_command(results, experiment) as command:
+    with GameServer(port) as server, recorded_command(results, experiment) as command:
         engine = Simulated(game, results) if game.is_simulated else Live(game, results)
         server.start(engine)
         result = Result("NO VERDICT", "chaosctl has stopped. The terminal says why.")

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
 
-from chaosctl.experiment.table import Table
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.targets import TargetField
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import (
@@ -21,7 +21,7 @@ from chaosctl.experiment.values import (
 from chaosctl.node.file_points import FILE_POINT
 
 
-class When(Table):
+class When(TableModel):
     """Starts a fault or a step at a message, an event or a named point. Use exactly one of these three."""
 
     model_config = ConfigDict(populate_by_name=True)
@@ -53,7 +53,7 @@ POWER_CUT: Final = "lose-unsynced"
 """The value of a crash's `disk` key that simulates a power cut."""
 
 
-class Match(Table):
+class Match(TableModel):
     """Which messages a fault affects."""
 
     model_config = ConfigDict(populate_by_name=True)
@@ -81,7 +81,7 @@ EACH: Final = "each"
 """The `target` that takes the nodes in turn."""
 
 
-class Need(Enum):
+class FaultNeed(Enum):
     """What a fault may need from the subject. Each `Scope` says which of these its subject lacks."""
 
     PATTERN = auto()
@@ -114,7 +114,7 @@ class Requirement(NamedTuple):
     """A need of a fault, with the key that causes it."""
 
     key: str
-    need: Need
+    need: FaultNeed
     advice: str = ""
     """A sentence that says what to write instead."""
 
@@ -127,7 +127,7 @@ class Contradiction(NamedTuple):
     problem: str
 
 
-class FaultTable(Table):
+class FaultTable(TableModel):
     """The keys of every fault. Each kind has keys of its own.
 
     Without `at`, `when` and `after`, the fault starts at time 0.
@@ -209,7 +209,7 @@ class FaultTable(Table):
 
     def requirements(self) -> Iterator[Requirement]:
         """Yield what it needs from the subject. Validation reports the first one that is not met."""
-        yield Requirement("kind", Need.OWN_PROCESSES)
+        yield Requirement("kind", FaultNeed.OWN_PROCESSES)
 
     @classmethod
     def why_not_on_this_machine(cls) -> str:

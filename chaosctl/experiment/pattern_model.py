@@ -8,7 +8,7 @@ from typing import Any, Literal
 from pydantic import Field
 
 from chaosctl.experiment.model import ExpectTable, Experiment, Placement, SystemTable
-from chaosctl.experiment.table import Table, TableWithOptions
+from chaosctl.experiment.table import TableModel, TableWithOptions
 from chaosctl.experiment.values import Duration
 from chaosctl.node.pattern import Pattern
 
@@ -43,14 +43,14 @@ class PatternSystem(SystemTable, TableWithOptions):
         return Placement(nodes_by_role, nodes_by_role[pattern.serving_role] if pattern.serving_role else tuple(nodes))
 
 
-class DiskTable(Table):
+class DiskTable(TableModel):
     """The disks of the nodes."""
 
     sync: Duration = 0.0
     """How long each sync (fsync) takes. On real processes too, a node only waits for this time, and calls no fsync."""
 
 
-class CpuTable(Table):
+class CpuTable(TableModel):
     """The processors of simulated nodes. Without this table, computing takes no time, so no rate is too high."""
 
     message: Duration
@@ -62,7 +62,7 @@ class CpuTable(Table):
 MAX_VERIFY_BOUND = 100
 
 
-class VerifyTable(Table):
+class VerifyTable(TableModel):
     """How many timers, crashes, duplicates and slow syncs `chaosctl verify` allows in one run, on all nodes together.
 
     A pass needs at least one of these four bounds. The others are then 0, and the search must finish them. If the table

@@ -10,25 +10,25 @@ from chaosctl.experiment.values import (
 )
 
 
-class Table(BaseModel):
+class TableModel(BaseModel):
     """An immutable table of the file. Unknown keys are rejected, and values are not coerced."""
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, allow_inf_nan=False, defer_build=True)
 
 
-class TableWithKinds(Table):
+class TableWithKinds(TableModel):
     """A table of an extension whose key `kind` selects one of a fixed set of subclasses."""
 
     noun: ClassVar[str]
     """What an error calls such a table."""
 
     @classmethod
-    def kinds(cls) -> Mapping[str, type[Table]]:
+    def kinds(cls) -> Mapping[str, type[TableModel]]:
         """Return the subclass for each `kind`."""
         raise NotImplementedError
 
 
-class TableWithOptions(Table):
+class TableWithOptions(TableModel):
     """A table with options, which its pattern or workload declares; load.py turns their durations into seconds."""
 
     options: dict[str, Any] = {}

@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.fault_table import Need, Requirement
+from chaosctl.experiment.fault_table import FaultNeed, Requirement
 from chaosctl.experiment.placeholders import node_placeholders
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
@@ -39,7 +39,7 @@ class Command(Fault):
     """How long each of the two commands may take."""
 
     def requirements(self) -> Iterator[Requirement]:
-        yield Requirement("kind", Need.USER_PROGRAMS)
+        yield Requirement("kind", FaultNeed.USER_PROGRAMS)
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         if scope.diagnostics.has_error_at(*path):

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
 
-from chaosctl.experiment.fault_table import Contradiction, Match, Need, Requirement, When
+from chaosctl.experiment.fault_table import Contradiction, FaultNeed, Match, Requirement, When
 from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import DISTRIBUTIONS, Constant, Exponential, Latency, Lognormal, Uniform, means_clients
 from chaosctl.experiment.targets import Target, TargetField, target_names
@@ -115,7 +115,7 @@ class LinkFault(Fault):
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
         if self.needs_connections:
-            yield Requirement("kind", Need.CONNECTIONS)
+            yield Requirement("kind", FaultNeed.CONNECTIONS)
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         check_end(scope, self.source, (*path, "from"), may_be_clients=True)
@@ -470,7 +470,7 @@ class Reset(LinkFault):
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
         if self.burst is not None:
-            yield Requirement("burst", Need.LABELS)
+            yield Requirement("burst", FaultNeed.LABELS)
 
     def extra_requests(self) -> int:
         return self.burst or 0
@@ -518,7 +518,7 @@ class HalfOpen(LinkFault):
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
-        yield Requirement("kind", Need.STREAMS, "Use a partition with a power cut.")
+        yield Requirement("kind", FaultNeed.STREAMS, "Use a partition with a power cut.")
 
     @classmethod
     def why_not_on_this_machine(cls) -> str:
@@ -547,7 +547,7 @@ class Status(LinkFault):
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
-        yield Requirement("kind", Need.LABELS)
+        yield Requirement("kind", FaultNeed.LABELS)
 
     def impose(self, effect: Effect) -> None:
         effect.status = self.status

@@ -4,7 +4,7 @@ A target may be a node or a backend, such as `n2-db`. `Fault` explains `choose_t
 
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
-For any other system, validation rejects such a fault, because its `requirements` have `Need.PATTERN`.
+For any other system, validation rejects such a fault, because its `requirements` have `FaultNeed.PATTERN`.
 A service can have disk faults, a step of its clock and an operator too, because its adapter does those.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
@@ -16,7 +16,7 @@ from typing import Annotated, Any, Literal, Self, cast, get_args
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
 
-from chaosctl.experiment.fault_table import POWER_CUT, TAKEOVER, Contradiction, Need, Requirement
+from chaosctl.experiment.fault_table import POWER_CUT, TAKEOVER, Contradiction, FaultNeed, Requirement
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import words_with_paths
 from chaosctl.experiment.validation.scope import Scope
@@ -162,15 +162,15 @@ class Crash(NodeFault):
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
         if self.disk == "lose-tail":
-            yield Requirement("disk", Need.PATTERN)
+            yield Requirement("disk", FaultNeed.PATTERN)
         if self.damage:
-            yield Requirement("disk", Need.FILES)
+            yield Requirement("disk", FaultNeed.FILES)
         if self.disk != "keep":
-            yield Requirement("disk", Need.DATA_FOLDER)
+            yield Requirement("disk", FaultNeed.DATA_FOLDER)
         if self.disk == POWER_CUT:
-            yield Requirement("disk", Need.SYNCS)
+            yield Requirement("disk", FaultNeed.SYNCS)
         if self.signal == "TERM":
-            yield Requirement("signal", Need.SIGNALS)
+            yield Requirement("signal", FaultNeed.SIGNALS)
 
     def target_kinds(self) -> tuple[str, ...]:
         """Allow databases and brokers as targets only if the disk is kept."""
@@ -296,7 +296,7 @@ class Stall(NodeFault):
     kind: Literal["stall"] = "stall"
 
     def requirements(self) -> Iterator[Requirement]:
-        yield Requirement("kind", Need.PATTERN)
+        yield Requirement("kind", FaultNeed.PATTERN)
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -359,9 +359,9 @@ class Clock(NodeFault):
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
-        yield Requirement("kind", Need.WALL_CLOCK)
+        yield Requirement("kind", FaultNeed.WALL_CLOCK)
         if self.drift:
-            yield Requirement("drift", Need.PATTERN, "The clock of a real program can only jump, so use `offset`.")
+            yield Requirement("drift", FaultNeed.PATTERN, "The clock of a real program can only jump, so use `offset`.")
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -429,7 +429,7 @@ class Disk(NodeFault):
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
-        yield Requirement("kind", Need.SYNCS)
+        yield Requirement("kind", FaultNeed.SYNCS)
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         for word, word_path in words_with_paths(self.target, (*path, "target")):
@@ -510,7 +510,7 @@ class Operator(NodeFault):
     """For a pattern: the arguments of the command, by name."""
 
     def requirements(self) -> Iterator[Requirement]:
-        yield Requirement("kind", Need.ADMINISTRATOR)
+        yield Requirement("kind", FaultNeed.ADMINISTRATOR)
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         if not scope.diagnostics.has_error_at(*path, "command"):

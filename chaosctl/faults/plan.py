@@ -37,7 +37,7 @@ class PlannedFault(msgspec.Struct, eq=False):
     name: str
     arm_after_ns: int
     """Time from the origin until the trigger is armed."""
-    windows: list[Window]
+    windows: list[FaultWindow]
     """The windows that have not opened yet."""
     has_origin_passed: bool = False
     has_timer: bool = True
@@ -52,7 +52,7 @@ class PlannedFault(msgspec.Struct, eq=False):
     """The reason to report if the fault never happens."""
 
 
-class Window(msgspec.Struct, frozen=True):
+class FaultWindow(msgspec.Struct, frozen=True):
     """The period in which one occurrence of a fault is due."""
 
     start_ns: int
@@ -72,7 +72,7 @@ class ScheduledOccurrence(Occurrence, kw_only=True):
     """An occurrence together with its place in the schedule."""
 
     planned: PlannedFault
-    window: Window
+    window: FaultWindow
     closes_ns: int | None = None
     """Run time at which the window closes. None: when the workload ends."""
     until: Trigger | None = None
@@ -112,10 +112,10 @@ def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> Planne
     return PlannedFault(fault, name, arm_after_ns=at_ns, windows=windows)
 
 
-def _draw_window(fault: Fault, start_ns: int, random: Random, turn: int) -> Window:
+def _draw_window(fault: Fault, start_ns: int, random: Random, turn: int) -> FaultWindow:
     length_ns = _draw_ns(fault.duration, random)
     ends_after_ns = _draw_ns(fault.ends_after(), random)
-    return Window(start_ns, length_ns, ends_after_ns, turn)
+    return FaultWindow(start_ns, length_ns, ends_after_ns, turn)
 
 
 def _draw_ns(time_range: Range | None, random: Random) -> int | None:

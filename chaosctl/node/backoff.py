@@ -14,7 +14,7 @@ either: there is one for each peer, however high the load is.
 
 from typing import Any
 
-from chaosctl.node.messages import Message, RpcError, Timer
+from chaosctl.node.messages import Message, RpcError, TimerSetting
 from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageT, Role
 
 JITTER = 0.2
@@ -54,7 +54,7 @@ class Backoff:
         """
         if self._remaining:
             await self._role.sleep(self._remaining)
-        timer = Timer(self._option, self.next_wait())
+        timer = TimerSetting(self._option, self.next_wait())
         try:
             return await self._role.rpc(dest, body, timer, answer)
         except RpcError as error:

@@ -18,7 +18,7 @@ from chaosctl.node import causes
 from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S, LOCK_TIMEOUT_OPTION
 from chaosctl.node.event import Event, fields_of
 from chaosctl.node.incarnation import Incarnation
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.points import Point
 from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageBroker, MessageT, Store
 from chaosctl.node.scheduler import TimeoutScope, WaitQueue
@@ -80,7 +80,7 @@ class RoleCalls:
         if node.points.count(point.post):
             await node.points.act(point.post)
 
-    async def rpc(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))
         await self._node.points.reach(point.pre)
         message = await self._exchange(dest, body, timer, answer)
@@ -121,7 +121,7 @@ class RoleCalls:
     def _id_for_send(self, body: Message) -> int:  # noqa: ARG002 - for the model checker, which leaves most IDs out.
         return self._node.encoder.next_id()
 
-    async def _exchange(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> Message:
+    async def _exchange(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> Message:
         """Send a request and return whatever answers it. Raises RpcError when the timer expires."""
         node = self._node
         msg_id = node.encoder.next_id()

@@ -22,12 +22,12 @@ from typing import Any, Protocol, Self
 import msgspec
 
 from chaosctl.node.clock import NodeClock
-from chaosctl.node.messages import ErrorCode, RpcError, Timer
+from chaosctl.node.messages import ErrorCode, RpcError, TimerSetting
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.role import LockTimeout, WriteCallback
 from chaosctl.node.scheduler import Scheduler, WaitQueue
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
-from chaosctl.node.tables import Changes, Cursor, Tables
+from chaosctl.node.tables import ChangedRows, Cursor, Tables
 from chaosctl.node.wire import encode, value_decoder
 
 LOCK_TIMEOUT_OPTION = "lock_timeout"
@@ -221,13 +221,13 @@ class LocalTransaction:
         decode = value_decoder(kind)
         return {key: decode(value) for key, value in sorted(rows.items()) if value is not None}
 
-    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:  # noqa: ARG002 - for subclasses.
+    async def changes(self, table: str, kind: Any, since: Cursor | None) -> ChangedRows[Any]:  # noqa: ARG002 - for subclasses.
         """Return the whole table, because this class does not know what has changed since the cursor."""
         self._require_active()
         committed = await self.committed_rows(f"{table}/")
         decode = value_decoder(kind)
         rows = {key.removeprefix(f"{table}/"): decode(value) for key, value in sorted(committed.items())}
-        return Changes(rows, is_whole_table=True)
+        return ChangedRows(rows, is_whole_table=True)
 
     async def prepare(self, point: str = "prepare", then: WriteCallback | None = None) -> None:
         self._require_active()
@@ -276,7 +276,7 @@ class EmbeddedTransaction(LocalTransaction):
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
         return self._rows.scan(prefix)
 
-    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:
+    async def changes(self, table: str, kind: Any, since: Cursor | None) -> ChangedRows[Any]:
         self._require_active()
         cursor = self._rows.cursor(table)
         keys = self._rows.changed_keys(table, since)
@@ -287,7 +287,7 @@ class EmbeddedTransaction(LocalTransaction):
         values = {key.removeprefix(f"{table}/"): self._rows.get(key) for key in keys}
         decode = value_decoder(kind)
         rows = {key: decode(value) for key, value in values.items() if value is not None}
-        return Changes(rows, deleted=[key for key in values if key not in rows], cursor=cursor)
+        return ChangedRows(rows, deleted=[key for key in values if key not in rows], cursor=cursor)
 
     def _roll_back(self) -> None:
         """Discard the writes and release the locks."""
@@ -365,7 +365,7 @@ class RowLocks:
         with self._clock.timeout(self._timeout):
             await waiters.park()
             return  # `release` has passed the lock directly to this task.
-        timer = Timer(LOCK_TIMEOUT_OPTION, self._timeout)
+        timer = TimerSetting(LOCK_TIMEOUT_OPTION, self._timeout)
         raise LockTimeout(f"the row {key} stayed locked for {self._timeout:g} s", timer)
 
     def reacquire(self, keys: Iterable[str]) -> None:

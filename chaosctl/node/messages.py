@@ -61,7 +61,7 @@ class InitOk(Message):
     """The node is ready."""
 
 
-class Timer(msgspec.Struct, frozen=True):
+class TimerSetting(msgspec.Struct, frozen=True):
     """How long a node waits before it gives up, with the option that sets this time. `Role.timer` makes one.
 
     An error carries the timer that caused it from node to node, so that a report can tell the user what to change.
@@ -79,7 +79,7 @@ class Error(Message):
     code: int
     text: str = ""
     leader: str | None = None
-    timer: Timer | None = None
+    timer: TimerSetting | None = None
 
 
 # Control messages, by which the runner injects faults and ends them.
@@ -204,7 +204,9 @@ class RpcError(Exception):
     expiry caused the error, on whichever node. A handler that replaces the error with its own should pass that on.
     """
 
-    def __init__(self, code: int, text: str = "", leader: str | None = None, *, timer: Timer | None = None) -> None:
+    def __init__(
+        self, code: int, text: str = "", leader: str | None = None, *, timer: TimerSetting | None = None
+    ) -> None:
         super().__init__(f"{code}: {text}")
         self.code = code
         self.text = text

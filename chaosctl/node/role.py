@@ -25,9 +25,9 @@ from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, TypeVarTuple
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Message, Timer
+from chaosctl.node.messages import Message, TimerSetting
 from chaosctl.node.scheduler import Lock, Signal, TimeoutScope, WaitQueue
-from chaosctl.node.tables import Changes, Cursor
+from chaosctl.node.tables import ChangedRows, Cursor
 
 if TYPE_CHECKING:  # typing.TypeVar has no `default` before Python 3.13.
     import typing_extensions
@@ -117,20 +117,22 @@ class Role(Generic[OptionsT_co]):
         """Send `body` to the sender of `request`, with `in_reply_to` set."""
         return self._calls.reply(request, body)
 
-    async def rpc(self, dest: str, body: Message, timeout: float | Timer, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, timeout: float | TimerSetting, answer: type[MessageT]) -> MessageT:
         """Send a request and return its reply, of type `answer`.
 
         Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. Pass a `timer`
         if a client may get that error.
         """
-        return await self._calls.rpc(dest, body, timeout if isinstance(timeout, Timer) else Timer("", timeout), answer)
+        return await self._calls.rpc(
+            dest, body, timeout if isinstance(timeout, TimerSetting) else TimerSetting("", timeout), answer
+        )
 
-    def timer(self, option: str, times: float = 1) -> Timer:
+    def timer(self, option: str, times: float = 1) -> TimerSetting:
         """Return the time of an option, or a multiple, with its name: the timeout of an `rpc`, or an error's `timer`.
 
         Reports then say which option made operations fail.
         """
-        return Timer(option, times * getattr(self.options, option))
+        return TimerSetting(option, times * getattr(self.options, option))
 
     def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
         """Wait, by this node's own clock."""
@@ -211,7 +213,7 @@ class Transaction(Protocol):
     async def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
         """Return the committed rows whose keys start with `prefix`, sorted by key. Takes no locks."""
 
-    async def changes(self, table: str, kind: type[T], since: Cursor | None) -> Changes[T]:
+    async def changes(self, table: str, kind: type[T], since: Cursor | None) -> ChangedRows[T]:
         """Return the committed rows under `<table>/` that changed after the cursor of an earlier result.
 
         Returns the whole table without a cursor, after a restart, and on a database server. Takes no locks.
@@ -279,7 +281,7 @@ class LockTimeout(Exception):
     A database server may also end the wait earlier, because it has found a deadlock. There is no timer then.
     """
 
-    def __init__(self, text: str, timer: Timer | None = None) -> None:
+    def __init__(self, text: str, timer: TimerSetting | None = None) -> None:
         super().__init__(text)
         self.timer = timer
 
@@ -300,7 +302,7 @@ class Calls(Protocol):
     def random(self) -> Random: ...
     async def send(self, dest: str, body: Message) -> None: ...
     async def reply(self, request: Message, body: Message) -> None: ...
-    async def rpc(self, dest: str, body: Message, timer: Timer, answer: type[MessageT]) -> MessageT: ...
+    async def rpc(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> MessageT: ...
     async def sleep(self, seconds: float) -> None: ...
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]: ...
     def wait_queue(self) -> WaitQueue: ...

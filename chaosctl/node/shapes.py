@@ -19,7 +19,7 @@ class Shape(msgspec.Struct, frozen=True):
     """The base class of the four shapes."""
 
 
-class Stored(Shape, frozen=True):
+class StoredShape(Shape, frozen=True):
     """Data under a `key`, which is decoded as `kind`. `text` returns what to show of it, or None to leave it out.
 
     A game calls `text` again only when the store has changed.
@@ -30,11 +30,11 @@ class Stored(Shape, frozen=True):
     text: Callable[[Any], object] = lambda value: value
 
 
-class Value(Stored, frozen=True):
+class Value(StoredShape, frozen=True):
     """One key. If it ends with a slash, `text` gets the list of all values under it, for example to add them up."""
 
 
-class Table(Stored, frozen=True):
+class Table(StoredShape, frozen=True):
     """The newest `rows` under a prefix, each with the rest of its key. A locked row of the database is marked."""
 
     rows: int = 4
@@ -44,7 +44,7 @@ class Table(Stored, frozen=True):
     """Returns a detail that follows the row in small print."""
 
 
-class Log(Stored, frozen=True):
+class Log(StoredShape, frozen=True):
     """The entries under a prefix, whose keys end in their index. The logs of all nodes are aligned by that."""
 
     term: Callable[[Any], int] = lambda _entry: 0

@@ -28,7 +28,7 @@ class Cursor(NamedTuple):
     position: int
 
 
-class Changes(msgspec.Struct, Generic[Row], frozen=True):
+class ChangedRows(msgspec.Struct, Generic[Row], frozen=True):
     """The rows of a table that changed after a cursor, by their key without the table's name."""
 
     rows: dict[str, Row]

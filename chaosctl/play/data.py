@@ -16,7 +16,7 @@ import msgspec
 from chaosctl.node.challenge import TablesByName
 from chaosctl.node.database import EmbeddedDatabase, PreparedTransaction, rows_of
 from chaosctl.node.node import Node
-from chaosctl.node.shapes import Countdown, Log, Stored, Table
+from chaosctl.node.shapes import Countdown, Log, StoredShape, Table
 from chaosctl.node.stepper import Timer
 from chaosctl.node.wire import value_decoder
 from chaosctl.runner.plan import Plan
@@ -57,7 +57,7 @@ class Item(msgspec.Struct, frozen=True):
     """The text of each row of a table, by its key."""
 
 
-class Timeout(NamedTuple):
+class RunningTimeout(NamedTuple):
     """A timeout that runs."""
 
     name: str
@@ -70,7 +70,7 @@ class Holding(NamedTuple):
 
     time_ns: int
     items: list[Item]
-    timeouts: list[Timeout]
+    timeouts: list[RunningTimeout]
 
 
 class Holdings:
@@ -127,7 +127,7 @@ class NodeObserver:
         self._contents: tuple[Mapping[str, bytes], Mapping[str, bytes]] = {}, {}
         self._stored: dict[tuple[str, str], _KeptItem] = {}
         self._starts_ns: dict[Timer, int] = {}
-        self._deadlines: dict[str, Timeout] = {}
+        self._deadlines: dict[str, RunningTimeout] = {}
 
     def saw_timer(self, timer: Timer) -> None:
         if len(self._starts_ns) > 2 * len(self._host.scheduler.timers) + MAX_ITEMS:  # Most have ended.
@@ -146,7 +146,7 @@ class NodeObserver:
         if not self._holdings or self._holdings[-1][1:] != (items, timeouts):
             self._holdings.append(Holding(self._host.now_ns(), items, timeouts))
 
-    def _read(self) -> tuple[list[Item], list[Timeout]]:
+    def _read(self) -> tuple[list[Item], list[RunningTimeout]]:
         items: list[Item] = []
         countdowns: dict[str, Countdown] = {}
         is_down, disk = self._host.has_exited, self._host.disk.durable
@@ -158,7 +158,7 @@ class NodeObserver:
             assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
             locked = _locked_on(rows_of(role_name, disk)) if is_down else set(role.database.locks.locked())
             for name, value in role.variables().items():
-                if isinstance(value, Stored):
+                if isinstance(value, StoredShape):
                     committed = value.committed if isinstance(value, Log) else ()
                     kept = self._stored.get((role_name, name))
                     if kept is None or kept.locked != locked or kept.committed != committed:
@@ -172,7 +172,7 @@ class NodeObserver:
                     items.append(plain_item(name, value))
         return items[:MAX_ITEMS], [] if is_down else list(self._timeouts(countdowns))[:MAX_ITEMS]
 
-    def _timeouts(self, countdowns: Mapping[str, Countdown]) -> Iterator[Timeout]:
+    def _timeouts(self, countdowns: Mapping[str, Countdown]) -> Iterator[RunningTimeout]:
         """Yield those that run. A node that names none shows its longest wait, by the name of the method that waits."""
         now_ns = self._host.now_ns()
         timers = self._host.scheduler.timers
@@ -181,15 +181,17 @@ class NodeObserver:
             if isinstance(countdown.until, int | float):
                 end_ns = now_ns + to_ns(countdown.until - self._node.incarnation.clock.now())
                 if name not in self._deadlines or abs(self._deadlines[name].end_ns - end_ns) > NS_PER_MS:
-                    self._deadlines[name] = Timeout(name, now_ns, end_ns)
+                    self._deadlines[name] = RunningTimeout(name, now_ns, end_ns)
                 yield self._deadlines[name]
             elif countdown.until:
                 found = [(start_ns, s) for methods, start_ns, s in waits if countdown.until.__code__ in methods]
-                yield from (Timeout(name, start_ns, start_ns + to_ns(seconds)) for start_ns, seconds in found[-1:])
+                yield from (
+                    RunningTimeout(name, start_ns, start_ns + to_ns(seconds)) for start_ns, seconds in found[-1:]
+                )
 
         if waits and not countdowns:
             methods, start_ns, seconds = max(waits, key=lambda wait: wait[2])
-            yield Timeout(methods[-1].co_name.replace("_", " "), start_ns, start_ns + to_ns(seconds))
+            yield RunningTimeout(methods[-1].co_name.replace("_", " "), start_ns, start_ns + to_ns(seconds))
 
 
 def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:
@@ -222,7 +224,7 @@ class _StoredRow(NamedTuple):
 
 
 def _stored_item(
-    name: str, shape: Stored, memory: Mapping[str, bytes], disk: Mapping[str, bytes], locked: set[str]
+    name: str, shape: StoredShape, memory: Mapping[str, bytes], disk: Mapping[str, bytes], locked: set[str]
 ) -> Item:
     is_prefix = shape.key.endswith("/")
     rows = []

@@ -2,8 +2,8 @@
 
 Both directions have one JSON object per line:
 
-    play      Job          Change ... Change    Finish
-    child         Begun                                  Failed, if the run could not finish
+    play      GameJob          ChangeFaults ... ChangeFaults    FinishGame
+    child             Begun                                               Failed, if the run could not finish
 
 If stdin ends, `chaosctl play` has been killed. The run then stops as after Ctrl-C, which leaves no process behind.
 """
@@ -40,7 +40,7 @@ from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError
 
 
-class Job(msgspec.Struct):
+class GameJob(msgspec.Struct):
     """The text of an experiment, and the file by which its paths are resolved."""
 
     text: str
@@ -48,14 +48,14 @@ class Job(msgspec.Struct):
     results: str
 
 
-class Change(msgspec.Struct, tag=True):
+class ChangeFaults(msgspec.Struct, tag=True):
     """Start the fault with this table, and end those with these names."""
 
     start: dict[str, Any] | None
     ends: tuple[str, ...]
 
 
-class Finish(msgspec.Struct, tag=True):
+class FinishGame(msgspec.Struct, tag=True):
     """End all faults at this run time, and judge the run."""
 
     end_ns: int
@@ -72,7 +72,7 @@ class Begun(msgspec.Struct, tag=True):
 class Player:
     """The `Driver`."""
 
-    orders: "queue.SimpleQueue[Change | Finish]"
+    orders: "queue.SimpleQueue[ChangeFaults | FinishGame]"
     report: Callable[[Begun], None]
     deployment: Deployment
     schedule: Schedule
@@ -82,7 +82,7 @@ class Player:
         folder = members.data_directory(members.names[0]).parents[2]
         self.report(Begun(str(folder), time.monotonic_ns() - clock.now_ns()))
         faults: dict[str, PlannedFault] = {}
-        while isinstance(order := await trio.to_thread.run_sync(self.orders.get, abandon_on_cancel=True), Change):
+        while isinstance(order := await trio.to_thread.run_sync(self.orders.get, abandon_on_cancel=True), ChangeFaults):
             if order.start:
                 faults[order.start["name"]] = self.schedule.add(decode_fault(Fault, order.start))
             for name in order.ends:
@@ -103,9 +103,9 @@ def main() -> None:
         with suppress(BrokenPipeError), open(reports, "wb", closefd=False) as output:
             output.write(msgspec.json.encode(message) + b"\n")
 
-    orders: queue.SimpleQueue[Change | Finish] = queue.SimpleQueue()
+    orders: queue.SimpleQueue[ChangeFaults | FinishGame] = queue.SimpleQueue()
     try:
-        job = msgspec.json.decode(lines.readline(), type=Job)
+        job = msgspec.json.decode(lines.readline(), type=GameJob)
         threading.Thread(target=_read_orders, args=(lines, orders), daemon=True).start()
         with converting_errors():
             with progress.warnings_to(lambda _text: None):  # `chaosctl play` has shown them.
@@ -116,8 +116,8 @@ def main() -> None:
         report(Failed(str(error), error.exit_code))
 
 
-def _read_orders(lines: Iterable[bytes], orders: "queue.SimpleQueue[Change | Finish]") -> None:
+def _read_orders(lines: Iterable[bytes], orders: "queue.SimpleQueue[ChangeFaults | FinishGame]") -> None:
     for line in lines:
         with suppress(msgspec.DecodeError):  # The sender was killed in the middle of a line.
-            orders.put(msgspec.json.decode(line, type=Change | Finish))
+            orders.put(msgspec.json.decode(line, type=ChangeFaults | FinishGame))
     os.kill(os.getpid(), signal.SIGTERM)

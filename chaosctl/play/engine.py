@@ -10,7 +10,7 @@ from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import Holding
-from chaosctl.play.game import Command, Game, Refused
+from chaosctl.play.game import Game, MoveRefused, PlayerCommand
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S
 
@@ -18,7 +18,7 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 """After this time, a player may break even a system that has served nobody yet."""
 
 
-class Control(msgspec.Struct, forbid_unknown_fields=True):
+class PlaybackControl(msgspec.Struct, forbid_unknown_fields=True):
     """A wish of the player that is no move. `value` is the speed, or the run time to go back to, in seconds.
 
     "stop" goes back and pauses. "cure" shows the moves with the remedy `name`, or without a name as they were played.
@@ -43,7 +43,7 @@ class Forecast(msgspec.Struct):
     """See `Played`."""
 
 
-class Comparison(msgspec.Struct):
+class RemedyComparison(msgspec.Struct):
     """The same moves without and with a remedy. Each row has a label and the two results."""
 
     remedy: str
@@ -58,7 +58,7 @@ class Comparison(msgspec.Struct):
     shows_remedy: bool = True
 
 
-class View(NamedTuple):
+class ShownRun(NamedTuple):
     """The run that the page shows: the game, or one side of a comparison."""
 
     plan: Plan
@@ -84,7 +84,7 @@ class Engine:
         self.speed = 1.0
         self.is_paused = False
         self.forecast: Forecast | None = None
-        self.comparison: Comparison | None = None
+        self.comparison: RemedyComparison | None = None
         self.remedies: list[str] = []
         """The labels of those that can meet the moves so far."""
         self.is_over = False
@@ -106,8 +106,8 @@ class Engine:
         """The speed at which time passes now."""
         return self.speed
 
-    def view(self) -> View:
-        return View(self.game.plan, self.game.info, self.rows, {}, self.forecast)
+    def view(self) -> ShownRun:
+        return ShownRun(self.game.plan, self.game.info, self.rows, {}, self.forecast)
 
     def play(self) -> None:
         """Produce rows until the game `is_over`. Raises ChaosctlError if the system cannot run."""
@@ -127,19 +127,19 @@ class Engine:
         if self.now_ns >= self.max_length_ns:
             self.end()
 
-    def move(self, command: Command) -> None:
-        """Make a move now. Raises Refused."""
+    def move(self, command: PlayerCommand) -> None:
+        """Make a move now. Raises MoveRefused."""
         raise NotImplementedError
 
-    def control(self, control: Control) -> None:
-        """Change how time passes. Raises Refused."""
+    def control(self, control: PlaybackControl) -> None:
+        """Change how time passes. Raises MoveRefused."""
         raise NotImplementedError
 
     def require_start(self) -> None:
-        """Raise Refused until a client has been served, because an earlier fault would make the verdict unknown."""
+        """Raise MoveRefused until a client has been served, because an earlier fault would make the verdict unknown."""
         has_served = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
         if not self.game.has_load(self.game.moves):  # No client will come, so a leader must do.
             leads = self.game.info.leader_event
             has_served = not leads or any(row.event == leads and row.time <= self.now_ns for row in self.rows.events)
         if not (has_served or self.now_ns >= MAX_STARTUP_NS):
-            raise Refused("The cluster is still starting. Try again in a moment.")
+            raise MoveRefused("The cluster is still starting. Try again in a moment.")

@@ -98,11 +98,11 @@ Action = Literal[
 ]  # fmt: skip
 
 
-class Refused(Exception):
+class MoveRefused(Exception):
     """A move would have no effect, or is not possible. The text tells the player why."""
 
 
-class Command(msgspec.Struct, forbid_unknown_fields=True):
+class PlayerCommand(msgspec.Struct, forbid_unknown_fields=True):
     """What the player asks for.
 
     `name` is a step, an operator's command, the fault to end, or the operation to send with `value`. To drop a message,
@@ -115,7 +115,7 @@ class Command(msgspec.Struct, forbid_unknown_fields=True):
     value: Any = None
 
 
-class Fault(NamedTuple):
+class PlayerFault(NamedTuple):
     """A fault of the player, with its table for `[[faults]]` but without times."""
 
     name: str
@@ -141,13 +141,13 @@ class Move(NamedTuple):
     """Starts a fault, ends others, or both. Each move has a millisecond of its own."""
 
     time_ns: int
-    start: Fault | None
+    start: PlayerFault | None
     ends: tuple[str, ...] = ()
     script: tuple[TomlTable, ...] | None = None
     """The steps that it adds to the script. With any tuple, the load is off."""
 
 
-class Tables(NamedTuple):
+class MoveTables(NamedTuple):
     """What moves put into the file. `script` is None while the load is on."""
 
     faults: list[TomlTable]
@@ -193,7 +193,7 @@ class Game:
         self.data = self._without_plan(tables, overrides, first_plan)
         """The tables of the file that do not depend on the moves."""
 
-        self.plan = self.plan_until(10 * NS_PER_S, Tables([]))
+        self.plan = self.plan_until(10 * NS_PER_S, MoveTables([]))
         """Tells what does not depend on the moves."""
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
             self.data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
@@ -230,28 +230,28 @@ class Game:
         workload["rate"] = workload.get("rate") or RATE
         self.moves = [move for move in self.moves if move.script is None]
 
-    def make_move(self, command: Command, now_ns: int, rows: Rows) -> Move:
-        """Add a move in the next millisecond, in place of all later ones. Raises Refused, and then changes nothing."""
+    def make_move(self, command: PlayerCommand, now_ns: int, rows: Rows) -> Move:
+        """Add a move in the next millisecond, in place of all later ones. Raises MoveRefused, and changes nothing."""
         if unknown := [node for node in command.nodes if node not in self.info.nodes]:
-            raise Refused(f"There is no node {unknown[0]}.")
+            raise MoveRefused(f"There is no node {unknown[0]}.")
         earlier = [move for move in self.moves if move.time_ns <= now_ns]
         if len(earlier) >= MAX_MOVES:
-            raise Refused(f"A game has at most {MAX_MOVES} moves.")
+            raise MoveRefused(f"A game has at most {MAX_MOVES} moves.")
 
         if command.action in ("send", "load-off", "drop", "drop-next") and not self.is_simulated:
-            raise Refused("Only a simulation has this move.")
+            raise MoveRefused("Only a simulation has this move.")
         nodes = [node for node in self.info.nodes if node in command.nodes]
         move = self._move_for(msgspec.structs.replace(command, nodes=nodes), earlier, now_ns, rows)
         faults = [move.start.table] if move.start else []
         script = list(move.script) if move.script else None
         try:
-            self.plan_until(move.time_ns + NS_PER_S, Tables(faults, script))
+            self.plan_until(move.time_ns + NS_PER_S, MoveTables(faults, script))
         except BadInput as error:
-            raise Refused(first_error(error)) from error
+            raise MoveRefused(first_error(error)) from error
         self.moves = [*earlier, move]
         return move
 
-    def _move_for(self, command: Command, earlier: list[Move], now_ns: int, rows: Rows) -> Move:
+    def _move_for(self, command: PlayerCommand, earlier: list[Move], now_ns: int, rows: Rows) -> Move:
         time_ns = (now_ns // NS_PER_MS + 1) * NS_PER_MS
         active, armed = self.faults_at(now_ns, rows.faults)
         match command.action:
@@ -259,7 +259,7 @@ class Game:
                 return Move(time_ns, None, ends=tuple(fault.name for fault in _to_end(command, active, armed)))
             case "load-off":
                 if not self.has_load(earlier):
-                    raise Refused("The load is off already.")
+                    raise MoveRefused("The load is off already.")
                 return Move(time_ns, None, script=self._load_as_script(earlier, time_ns, rows))
             case "send":
                 step = self._operation_step(command, time_ns)
@@ -278,7 +278,7 @@ class Game:
             pauses = [each.name for each in active if each.state == "paused" and each.nodes <= fault.nodes]
         return Move(time_ns, fault._replace(name=_unused_name(fault.name, earlier)), ends=tuple(pauses))
 
-    def faults_at(self, time_ns: int, rows: Sequence[FaultRow]) -> tuple[list[Fault], list[Fault]]:
+    def faults_at(self, time_ns: int, rows: Sequence[FaultRow]) -> tuple[list[PlayerFault], list[PlayerFault]]:
         """Return the faults that are active at a time, and those that are armed and still wait for their step."""
         moves = [move for move in self.moves if move.time_ns <= time_ns]
         ended, started = _ends_ns(moves), times_of("applied", rows, time_ns)
@@ -301,23 +301,23 @@ class Game:
         script = script_of(self.plan, recording, time_ns / NS_PER_S)
         return tuple(_step(to_ns(step.at or 0), step.node, step.f, step.value) for step in script)
 
-    def _operation_step(self, command: Command, time_ns: int) -> TomlTable:
-        """Return the step of the script that sends an operation. Raises Refused."""
+    def _operation_step(self, command: PlayerCommand, time_ns: int) -> TomlTable:
+        """Return the step of the script that sends an operation. Raises MoveRefused."""
         examples = [each for each in self._examples if each.f == command.name]
         if not examples:
-            raise Refused("First choose an operation.")
+            raise MoveRefused("First choose an operation.")
         named = {each.node for each in examples if each.node}  # An audit goes to those that hold accounts.
         serving = self.plan.subject.serving_nodes
         takers = serving if named.issubset(serving) else sorted(named)
         node, *others = command.nodes or takers
         if others:
-            raise Refused("First choose the one node that gets the operation, with a click on it.")
+            raise MoveRefused("First choose the one node that gets the operation, with a click on it.")
         if node not in takers:
-            raise Refused(f"{node} takes no {command.name}. Send it to {' or '.join(takers)}.")
+            raise MoveRefused(f"{node} takes no {command.name}. Send it to {' or '.join(takers)}.")
         try:
             self.plan.workload.scripted(command.name, command.value)
         except ValueError as error:
-            raise Refused(as_sentence(str(error))) from error
+            raise MoveRefused(as_sentence(str(error))) from error
         return _step(time_ns, node, command.name, command.value)
 
     def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
@@ -337,68 +337,72 @@ class Game:
             examples.setdefault(example.f, workload.script_value(example.f, example.value))
         return {example.f: examples[example.f] for example in self._examples}
 
-    def _drop_next(self, name: str, nodes: list[str]) -> Fault:
+    def _drop_next(self, name: str, nodes: list[str]) -> PlayerFault:
         if "message" not in self.steps.get(name, {}):
-            raise Refused("First choose a kind of message. An event cannot be dropped.")
+            raise MoveRefused("First choose a kind of message. An event cannot be dropped.")
         if len(nodes) > 1:
-            raise Refused("Choose the one node that sends the message, or none.")
+            raise MoveRefused("Choose the one node that sends the message, or none.")
         message = self.steps[name] | ({"from": nodes[0]} if nodes else {})
         table = {"kind": "loss", "when": message, "match": message | {"count": 1}}
         words = f"the next {name}{f' of {nodes[0]}' if nodes else ''} will be lost"
-        return Fault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
+        return PlayerFault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
 
-    def _operate(self, label: str, nodes: list[str], active: list[Fault]) -> Fault:
+    def _operate(self, label: str, nodes: list[str], active: list[PlayerFault]) -> PlayerFault:
         """Return a command for the chosen nodes, or else for all running nodes that know it."""
         if label not in self.commands:
-            raise Refused("First choose a command.")
+            raise MoveRefused("First choose a command.")
         keys, hosts = self.commands[label]
         targets = [node for node in nodes or hosts if node in hosts and node not in _nodes_in("down", active)]
         if not targets:
-            raise Refused(f'"{label}" needs a running node among {", ".join(hosts)}.')
+            raise MoveRefused(f'"{label}" needs a running node among {", ".join(hosts)}.')
         table = {"kind": "operator", **keys, "target": targets[0] if len(targets) == 1 else targets}
-        return Fault(safe_name(keys["command"]), "", table, is_instant=True)
+        return PlayerFault(safe_name(keys["command"]), "", table, is_instant=True)
 
-    def _to_start(self, command: Command, nodes: list[str], active: list[Fault], armed: list[Fault]) -> Fault:
-        """Return the fault that a command starts. Raises Refused if that would change nothing."""
+    def _to_start(
+        self, command: PlayerCommand, nodes: list[str], active: list[PlayerFault], armed: list[PlayerFault]
+    ) -> PlayerFault:
+        """Return the fault that a command starts. Raises MoveRefused if that would change nothing."""
         if not nodes:
-            raise Refused("First choose a node, with a click on it.")
+            raise MoveRefused("First choose a node, with a click on it.")
         action, names = command.action, name_nodes(nodes)
         name, subject = f"{action}-{'-'.join(nodes)}", f"{names} {is_or_are(nodes)}"
         target = nodes[0] if len(nodes) == 1 else nodes
         if action in ("isolate", "cut", "split"):
             fault = self._partition(action, nodes, name, target)
             if fault.cuts <= {cut for each in active for cut in each.cuts}:
-                raise Refused("These links are cut already.")
+                raise MoveRefused("These links are cut already.")
             if _nodes_in("down", active).issuperset(nodes):
-                raise Refused(f"{subject} down, so no message would be lost.")
+                raise MoveRefused(f"{subject} down, so no message would be lost.")
             return fault
 
         for state in {"pause": ("down", "paused"), "slow": ("down", "slow")}.get(action, ("down",)):
             if affected := [node for node in nodes if node in _nodes_in(state, active)]:
-                raise Refused(f"{name_nodes(affected)} {is_or_are(affected)} {state} already.")
+                raise MoveRefused(f"{name_nodes(affected)} {is_or_are(affected)} {state} already.")
         if action == "pause":
-            return Fault(name, f"{subject} paused", {"kind": "pause", "target": target}, "paused", frozenset(nodes))
+            return PlayerFault(
+                name, f"{subject} paused", {"kind": "pause", "target": target}, "paused", frozenset(nodes)
+            )
         if action == "slow":
             amount = duration_text(round(SLOW_S * self.plan.subject.timeouts.factor, 3))
             table = {"kind": "delay", "target": target, "amount": amount}
-            return Fault(name, f"{subject} slow by {amount}", table, "slow", frozenset(nodes))
+            return PlayerFault(name, f"{subject} slow by {amount}", table, "slow", frozenset(nodes))
         if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
-            raise Refused(f"A crash of {name_nodes(affected)} is armed already.")
+            raise MoveRefused(f"A crash of {name_nodes(affected)} is armed already.")
         table = {"kind": "crash", "target": target}
-        crash = Fault(f"crash-{'-'.join(nodes)}", f"{subject} down", table, "down", frozenset(nodes))
+        crash = PlayerFault(f"crash-{'-'.join(nodes)}", f"{subject} down", table, "down", frozenset(nodes))
         if action == "crash":
             return crash
         if command.name not in self.steps:
-            raise Refused("First choose a step of the protocol.")
+            raise MoveRefused("First choose a step of the protocol.")
         words = f"{names} will crash at the next {command.name}"
         return crash._replace(table=crash.table | {"when": self.steps[command.name]}, armed_words=words)
 
-    def _partition(self, action: Action, nodes: list[str], name: str, target: str | list[str]) -> Fault:
+    def _partition(self, action: Action, nodes: list[str], name: str, target: str | list[str]) -> PlayerFault:
         others = [node for node in self.info.nodes if node not in nodes]
         table: TomlTable = {"kind": "partition"}
         if action == "cut":
             if len(nodes) != 2:
-                raise Refused("A link has two ends. Choose two nodes, or click on the link.")
+                raise MoveRefused("A link has two ends. Choose two nodes, or click on the link.")
             words, pairs = f"the link {' - '.join(nodes)} is cut", [nodes]
             table |= {"shape": "link", "from": nodes[0], "to": nodes[1]}
         elif action == "split":
@@ -412,8 +416,8 @@ class Game:
             pairs = [[one, other] for one in nodes for other in self.info.nodes if other != one]
             table |= {"shape": "isolate", "target": target}
         if not pairs:
-            raise Refused("No other node is left. Choose only the nodes of one side.")
-        return Fault(name, words, table, cuts=frozenset(map(frozenset, pairs)))
+            raise MoveRefused("No other node is left. Choose only the nodes of one side.")
+        return PlayerFault(name, words, table, cuts=frozenset(map(frozenset, pairs)))
 
     def _steps(self) -> dict[str, dict[str, str]]:
         """Return the `when` of each step, with the key messages of the pattern first."""
@@ -444,7 +448,7 @@ class Game:
         starts_ns = [0, *(move.time_ns for move in moves), *times_of("applied", rows, now_ns).values()]
         return (max(now_ns, max(starts_ns) + PLAY_ON_NS) // NS_PER_MS + 1) * NS_PER_MS
 
-    def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> Tables:
+    def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> MoveTables:
         """Return the tables for all these moves, or for a game that ends at `until_ns`.
 
         A fault that has waited for its step in vain is left out, because it would make the verdict unknown.
@@ -468,13 +472,13 @@ class Game:
             if end_ns is not None:
                 table["duration"] = time_text(end_ns - start_ns)
             tables.append(table)
-        return Tables(tables, None if self.has_load(moves) else script)
+        return MoveTables(tables, None if self.has_load(moves) else script)
 
-    def plan_until(self, end_ns: int, tables: Tables) -> Plan:
+    def plan_until(self, end_ns: int, tables: MoveTables) -> Plan:
         """Return the plan of the file with this `duration` and these tables."""
         return self._load(self._text(end_ns, tables))
 
-    def save(self, end_ns: int, tables: Tables) -> None:
+    def save(self, end_ns: int, tables: MoveTables) -> None:
         """Write that file under a free name, which is `file` afterwards. Raises RunError if that is impossible."""
         with converting_errors(folder=self._folder):
             for self.file in self._file_names():  # noqa: B020 - the text names its file.
@@ -489,9 +493,9 @@ class Game:
         return game
 
     def text_without_moves(self) -> str:
-        return self._text(round(self.plan.experiment.duration * NS_PER_S), Tables([]))
+        return self._text(round(self.plan.experiment.duration * NS_PER_S), MoveTables([]))
 
-    def _text(self, end_ns: int, tables: Tables) -> str:
+    def _text(self, end_ns: int, tables: MoveTables) -> str:
         """Return the file. It has only the thresholds that these moves can measure, and names the others."""
         head = {"name": safe_name(self.file.stem), "description": "Played by hand.", "duration": time_text(end_ns)}
         data: dict[str, Any] = head | self.data | {"faults": tables.faults}
@@ -616,11 +620,11 @@ def _step(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
     return {"at": at, "node": node, "f": f} | ({} if value is None else {"value": value})
 
 
-def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> Fault:
+def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> PlayerFault:
     """Return the loss of a message that is under way. It starts just before that was sent, which changes no past."""
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
     if len(rows) != 1 or rows[0].time <= 0:
-        raise Refused("This message is not under way. Rewind to drop it.")
+        raise MoveRefused("This message is not under way. Rewind to drop it.")
     [sent] = rows
     alike = [
         row.id
@@ -629,11 +633,11 @@ def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> Fault
     ]
     match = {"message": sent.type, "from": sent.src, "to": sent.dest, "nth": alike.index(sent.id) + 1}
     table = {"kind": "loss", "match": match, "at": f"{sent.time - 1}ns"}
-    return Fault(f"drop-{safe_name(sent.type)}", "", table, is_instant=True)
+    return PlayerFault(f"drop-{safe_name(sent.type)}", "", table, is_instant=True)
 
 
-def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[Fault]:
-    """Return the faults that a command ends. Raises Refused if there are none."""
+def _to_end(command: PlayerCommand, active: list[PlayerFault], armed: list[PlayerFault]) -> list[PlayerFault]:
+    """Return the faults that a command ends. Raises MoveRefused if there are none."""
     if command.action == "end":
         faults = [each for each in active + armed if each.name == command.name]
         why_none = "That fault has already ended."
@@ -644,7 +648,7 @@ def _to_end(command: Command, active: list[Fault], armed: list[Fault]) -> list[F
         faults = [each for each in stopped if not command.nodes or each.nodes.intersection(command.nodes)]
         why_none = f"No {'chosen ' if command.nodes else ''}node is down or paused."
     if not faults:
-        raise Refused(why_none)
+        raise MoveRefused(why_none)
     return faults
 
 
@@ -665,7 +669,7 @@ def _unused_name(stem: str, moves: list[Move]) -> str:
     return name
 
 
-def _nodes_in(state: str, faults: list[Fault]) -> set[str]:
+def _nodes_in(state: str, faults: list[PlayerFault]) -> set[str]:
     return {node for fault in faults if fault.state == state for node in fault.nodes}
 
 

@@ -20,9 +20,9 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.row import FaultRow
-from chaosctl.play.driver import Begun, Change, Finish, Job
-from chaosctl.play.engine import Control, Engine
-from chaosctl.play.game import Command, Game, Move, Refused
+from chaosctl.play.driver import Begun, ChangeFaults, FinishGame, GameJob
+from chaosctl.play.engine import Engine, PlaybackControl
+from chaosctl.play.game import Game, Move, MoveRefused, PlayerCommand
 from chaosctl.runner.result import Failed
 from chaosctl.search.recorded import judge_again
 from chaosctl.services.linux.programs import python_command
@@ -53,7 +53,7 @@ class Live(Engine):
             stdout=subprocess.PIPE,
             start_new_session=True,
         )
-        self._send(Job(game.text_without_moves(), str(game.file), str(results)))
+        self._send(GameJob(game.text_without_moves(), str(game.file), str(results)))
         self._reader = threading.Thread(target=self._read_reports, daemon=True)
         self._reader.start()
 
@@ -73,7 +73,7 @@ class Live(Engine):
         end_ns = self.game.end_ns(self.moves_until_ns, self.rows.faults)
         try:
             if self._begun:
-                self._send(Finish(end_ns))
+                self._send(FinishGame(end_ns))
                 self._child.wait()
         finally:  # A second Ctrl-C cuts the run short, and still keeps the game.
             assert self._child.stdin, "it is a pipe"
@@ -102,13 +102,13 @@ class Live(Engine):
             del messages[: bisect_left(messages, self.now_ns - KEPT_MESSAGES_NS, key=attrgetter("time"))]
         super().advance()
 
-    def move(self, command: Command) -> None:
+    def move(self, command: PlayerCommand) -> None:
         self.require_start()
         move = self.game.make_move(command, self.moves_until_ns, self.rows)
-        self._send(Change({"name": move.start.name, **move.start.table} if move.start else None, move.ends))
+        self._send(ChangeFaults({"name": move.start.name, **move.start.table} if move.start else None, move.ends))
 
-    def control(self, control: Control) -> None:  # noqa: ARG002 - none is possible.
-        raise Refused("Real processes keep real time. Only a simulation can pause, rewind and undo.")
+    def control(self, control: PlaybackControl) -> None:  # noqa: ARG002 - none is possible.
+        raise MoveRefused("Real processes keep real time. Only a simulation can pause, rewind and undo.")
 
     def _save(self, folder: Path, end_ns: int) -> None:
         """Save the game with the times at which its moves took effect, and put the same file into the run's folder."""
@@ -128,7 +128,7 @@ class Live(Engine):
     def _run_time_ns(self) -> int:
         return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0
 
-    def _send(self, order: Job | Change | Finish) -> None:
+    def _send(self, order: GameJob | ChangeFaults | FinishGame) -> None:
         assert self._child.stdin, "it is a pipe"
         with suppress(BrokenPipeError):  # `finish` reports why it has ended.
             self._child.stdin.write(msgspec.json.encode(order) + b"\n")

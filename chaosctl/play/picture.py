@@ -27,9 +27,9 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
-from chaosctl.play.data import Holding, Item, Timeout, plain_item
+from chaosctl.play.data import Holding, Item, RunningTimeout, plain_item
 from chaosctl.play.game import opening_ns
-from chaosctl.reports.html.states import Cells, Change, transaction_of
+from chaosctl.reports.html.states import CellChange, Cells, transaction_of
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.reports.timeline.facts import Fact, facts_about_clients, facts_about_nodes
@@ -59,7 +59,7 @@ Row = TypeVar("Row", Operation, EventRow, FaultRow, MessageRow)
 _time_of = attrgetter("time")
 
 
-class Node(msgspec.Struct):
+class NodePicture(msgspec.Struct):
     """A node with its data."""
 
     name: str
@@ -70,7 +70,7 @@ class Node(msgspec.Struct):
     doubt: str
     """For how long it has been in doubt, if that is unusual."""
     items: list[Item]
-    timeouts: list[Timeout]
+    timeouts: list[RunningTimeout]
 
 
 class Flight(NamedTuple):
@@ -86,7 +86,7 @@ class Flight(NamedTuple):
     content: str
 
 
-class Outcome(NamedTuple):
+class EndedOperation(NamedTuple):
     """An operation that has ended at a node."""
 
     node: str
@@ -106,10 +106,10 @@ class Period(NamedTuple):
 class Picture(msgspec.Struct):
     """All that the page shows of a run."""
 
-    nodes: list[Node]
+    nodes: list[NodePicture]
     cuts: list[list[str]]
     flights: list[Flight]
-    outcomes: list[Outcome]
+    outcomes: list[EndedOperation]
     periods: list[Period]
     timeline: list[tuple[int, str, str]]
     """The time, the text and the kind of the latest facts."""
@@ -183,7 +183,9 @@ class Painter:
             alarm=_rival_leaders(recording),
         )
 
-    def _nodes(self, recording: Recording, periods: list[Period], holdings: Mapping[str, Holding]) -> Iterator[Node]:
+    def _nodes(
+        self, recording: Recording, periods: list[Period], holdings: Mapping[str, Holding]
+    ) -> Iterator[NodePicture]:
         info, now_ns = self._info, self._now_ns
         current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
         doubts_ns = self._doubts_ns(now_ns)
@@ -191,7 +193,7 @@ class Painter:
         special_roles = [role for role, hosts in info.placement.items() if len(hosts) < len(info.nodes)]
         for name in info.nodes:
             holding = holdings.get(name, Holding(0, [], []))
-            node = Node(
+            node = NodePicture(
                 name=name,
                 roles=[role for role in special_roles if name in info.placement[role]],
                 status="running",
@@ -398,7 +400,7 @@ def rows_between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
     return list(rows[bisect_left(rows, start_ns, key=_time_of) : bisect_right(rows, end_ns, key=_time_of)])
 
 
-def _cell_text(change: Change) -> str:
+def _cell_text(change: CellChange) -> str:
     if isinstance(change.value, str):
         return change.value
     _index, term = change.value["terms"][-1]
@@ -415,11 +417,11 @@ def _periods(recording: Recording) -> Iterator[Period]:
             yield Period(node, "cut", fault.start_ns, fault.end_ns)
 
 
-def _outcomes(recording: Recording) -> Iterator[Outcome]:
+def _outcomes(recording: Recording) -> Iterator[EndedOperation]:
     for call in workload_calls(recording):
-        yield from (Outcome(node, time_ns, is_served=False) for node, time_ns in call.last.refused_by.items())
+        yield from (EndedOperation(node, time_ns, is_served=False) for node, time_ns in call.last.refused_by.items())
         if call.completed:
-            yield Outcome(call.node, call.ended_ns, call.is_in_time)
+            yield EndedOperation(call.node, call.ended_ns, call.is_in_time)
 
 
 def _rival_leaders(recording: Recording) -> str:

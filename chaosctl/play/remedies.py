@@ -7,7 +7,7 @@ import msgspec
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.node.challenge import Remedy
 from chaosctl.patterns import load_pattern
-from chaosctl.play.game import Game, Tables, options_of
+from chaosctl.play.game import Game, MoveTables, options_of
 from chaosctl.runner.plan import Plan
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
@@ -47,7 +47,7 @@ def with_remedy(game: Game, remedy: Remedy) -> Game:
     return cured
 
 
-def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: Tables) -> Plan | None:
+def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables) -> Plan | None:
     """Return the same moves in the other design, or None if it lacks a node, a message or a command of theirs.
 
     A client is free to choose its node, so an operation for one that the other design lacks goes to its first.
@@ -65,7 +65,7 @@ def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: Tables) ->
         for step in script or ():
             if step["node"] not in nodes:
                 step["node"] = nodes[0]
-        return cured.plan_until(end_ns, Tables(faults, script))
+        return cured.plan_until(end_ns, MoveTables(faults, script))
     except BadInput:
         return None
 
@@ -74,4 +74,4 @@ def plan_of_costs(game: Game) -> Plan:
     """Return a short run under load and without faults, which shows what a system costs on a normal day."""
     loaded = game.copy()
     loaded.turn_load_on()
-    return loaded.plan_until(COSTS_NS, Tables([]))
+    return loaded.plan_until(COSTS_NS, MoveTables([]))

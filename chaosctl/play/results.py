@@ -12,7 +12,7 @@ from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredR
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.node.challenge import CardLine, Played
 from chaosctl.play.data import Holdings, tables_in
-from chaosctl.play.engine import Forecast, View
+from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
 from chaosctl.reports.summary.summary import Summary, summary_of
@@ -85,7 +85,7 @@ class ClientCard(NamedTuple):
     is_met: bool = False
 
 
-def client_card(view: View, now_ns: int) -> ClientCard:
+def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     """Return the card at this time. The challenge is judged with it, so that the two cannot disagree."""
     info = replace(view.info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
     calls = calls_of(Recording(info, rows_between(view.rows.operations, 0, now_ns)))

@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.play.engine import Comparison, Control, Engine, Forecast
-from chaosctl.play.game import Command, Refused
+from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison
+from chaosctl.play.game import MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter, Picture
 from chaosctl.play.results import ClientCard, client_card
 from chaosctl.play.simulated import SPEEDS
@@ -76,7 +76,7 @@ class ShownChallenge(msgspec.Struct):
     message: str
 
 
-class Setup(msgspec.Struct):
+class GameSetup(msgspec.Struct):
     """What stays the same throughout a game."""
 
     name: str
@@ -111,7 +111,7 @@ class ShownFault(NamedTuple):
     nodes: list[str]
 
 
-class Frame(msgspec.Struct):
+class GameFrame(msgspec.Struct):
     """The state of a game. Its `picture` is None while it would not show the last move yet."""
 
     now_ns: int
@@ -132,12 +132,12 @@ class Frame(msgspec.Struct):
     forecast: Forecast | None
     card: ClientCard | None
     remedies: list[str]
-    comparison: Comparison | None
+    comparison: RemedyComparison | None
     is_over: bool
     result: Result | None
 
 
-class Server(ThreadingHTTPServer):
+class GameServer(ThreadingHTTPServer):
     """Listens on loopback from its creation, and answers after `start`. Raises BadInput for a taken port."""
 
     def __init__(self, port: int) -> None:
@@ -183,13 +183,13 @@ class Server(ThreadingHTTPServer):
 
     # What the page can ask.
 
-    def setup(self) -> Setup:
+    def setup(self) -> GameSetup:
         game = self._engine.game
         experiment, pattern = game.plan.experiment, game.plan.subject.pattern
         challenge = None
         if pattern and pattern.challenge and game.is_simulated:
             challenge = msgspec.convert(pattern.challenge._asdict(), ShownChallenge)
-        return Setup(
+        return GameSetup(
             name=printable(experiment.system.subject),
             system=printable(experiment.system.text()),
             summary=printable(pattern.summary) if pattern else "",
@@ -203,7 +203,7 @@ class Server(ThreadingHTTPServer):
             max_length_ns=self._engine.max_length_ns,
         )
 
-    def frame(self) -> Frame:
+    def frame(self) -> GameFrame:
         engine, game = self._engine, self._engine.game
         with self._lock:
             picture = card = None
@@ -221,7 +221,7 @@ class Server(ThreadingHTTPServer):
             active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
             faults += [ShownFault(each.name, each.armed_words, "armed", sorted(each.nodes)) for each in armed]
-            return Frame(
+            return GameFrame(
                 now_ns=engine.now_ns,
                 speed=engine.speed,
                 pace=engine.pace,
@@ -251,18 +251,18 @@ class Server(ThreadingHTTPServer):
                 elif engine.is_over:
                     return "The game is over."
                 elif name == "move":
-                    engine.move(msgspec.json.decode(body, type=Command))
+                    engine.move(msgspec.json.decode(body, type=PlayerCommand))
                 elif name == "time":
-                    engine.control(msgspec.json.decode(body, type=Control))
+                    engine.control(msgspec.json.decode(body, type=PlaybackControl))
                 else:
                     engine.end()
-            except Refused as refusal:
+            except MoveRefused as refusal:
                 return printable(str(refusal))
         return ""
 
 
 class _Handler(BaseHTTPRequestHandler):
-    server: Server
+    server: GameServer
     timeout = 10
 
     def do_GET(self) -> None:

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from chaosctl.analysis.history.files.recorder import Recorder, Rows
 from chaosctl.play.data import Holdings, observed
-from chaosctl.play.engine import Comparison, Control, Engine, Forecast, View
-from chaosctl.play.game import Command, Game, Move, Refused, Tables, opening_ns
+from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison, ShownRun
+from chaosctl.play.game import Game, Move, MoveRefused, MoveTables, PlayerCommand, opening_ns
 from chaosctl.play.picture import MAX_FLIGHT_NS
 from chaosctl.play.remedies import plan_of_costs, plan_with_remedy, remedies_of, with_remedy
 from chaosctl.play.results import JudgedGame
@@ -109,10 +109,10 @@ class Simulated(Engine):
         is_following = any(move.script and 0 <= self.now_ns - move.time_ns < FOLLOW_NS for move in self.game.moves)
         return FOLLOW_SPEED if is_following and self.speed == FIRST_SPEED else self.speed
 
-    def view(self) -> View:
+    def view(self) -> ShownRun:
         if self.comparison:
             side, forecast = self._sides[1 if self.comparison.shows_remedy else 0]
-            return View(side.run.plan, side.run.recording.info, side.rows, side.holdings.at(self.now_ns), forecast)
+            return ShownRun(side.run.plan, side.run.recording.info, side.rows, side.holdings.at(self.now_ns), forecast)
         return super().view()._replace(holdings=self._shown.holdings.at(self.now_ns))
 
     # The main thread.
@@ -189,7 +189,9 @@ class Simulated(Engine):
         rows = [(name, played[name], cured[name]) for name in played]
         change = f"set {' and '.join(remedy.settings)}" if remedy.settings else "remove system.broken"
         self._sides = sides
-        self.comparison = Comparison(label, rows, printable(f"In a file, {change}."), start_ns, end_ns - 1, now_ns)
+        self.comparison = RemedyComparison(
+            label, rows, printable(f"In a file, {change}."), start_ns, end_ns - 1, now_ns
+        )
 
     def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
         """Simulate a whole run, and watch its data from a time on or only at its end. Return None if a move comes."""
@@ -211,7 +213,7 @@ class Simulated(Engine):
         return JudgedGame(run, recorder.rows(), holdings, to_ns(plan.experiment.duration))
 
     @contextmanager
-    def _saving_at_errors(self, end_ns: int, tables: Tables) -> Iterator[None]:
+    def _saving_at_errors(self, end_ns: int, tables: MoveTables) -> Iterator[None]:
         try:
             with converting_errors():
                 yield
@@ -223,7 +225,7 @@ class Simulated(Engine):
         """Return whether these are still the moves. Ask after setting `_status`, or a move could miss that status."""
         return moves is self.game.moves and not self.is_over
 
-    def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, Tables]:
+    def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, MoveTables]:
         return self.game.end_ns(now_ns, rows.faults), self.game.tables(moves, rows.faults, until_ns=now_ns)
 
     def finish(self) -> Path:
@@ -252,14 +254,14 @@ class Simulated(Engine):
             self._go_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
         super().advance()
 
-    def move(self, command: Command) -> None:
+    def move(self, command: PlayerCommand) -> None:
         if self.comparison:
-            raise Refused("First go back to the game.")
+            raise MoveRefused("First go back to the game.")
         self.require_start()
         self.now_ns = self.game.make_move(command, self.now_ns, self.rows).time_ns
         self._saw_new_moves()
 
-    def control(self, control: Control) -> None:
+    def control(self, control: PlaybackControl) -> None:
         match control.action:
             case "pause":
                 self.is_paused = not self.is_paused
@@ -289,7 +291,7 @@ class Simulated(Engine):
         elif moves := [move for move in self.game.moves if move.time_ns <= self.now_ns]:
             self.is_paused, self.now_ns, self.game.moves = True, moves[-1].time_ns - 1, moves[:-1]
         else:
-            raise Refused("There is no move to undo.")
+            raise MoveRefused("There is no move to undo.")
 
     def _show_side(self, remedy: str) -> None:
         if self.comparison and remedy in ("", self.comparison.remedy):
@@ -298,7 +300,7 @@ class Simulated(Engine):
             self._close_comparison()
             self.is_paused, self._wanted_remedy = True, remedy
         else:
-            raise Refused("That design cannot meet these moves.")
+            raise MoveRefused("That design cannot meet these moves.")
 
     def _close_comparison(self) -> None:
         if self.comparison:

@@ -38,7 +38,7 @@ MAX_MISSED_ROUNDS = 10
 ANY_NODE = "*"
 
 
-class Serving(Enum):
+class MustServe(Enum):
     """Which nodes must serve again after a fault."""
 
     EVERY_NODE = auto()
@@ -83,7 +83,7 @@ class RouteState(msgspec.Struct):
 
 
 class Successes(msgspec.Struct):
-    """Whether one kind of operation succeeds: at one node, or with `Serving.AS_BEFORE` at any."""
+    """Whether one kind of operation succeeds: at one node, or with `MustServe.AS_BEFORE` at any."""
 
     has_succeeded: bool = False
     has_succeeded_since_fault: bool = False
@@ -101,7 +101,7 @@ class Health:
     def __init__(
         self,
         workload: Workload,
-        serving: Serving,
+        serving: MustServe,
         is_removed: Callable[[str], bool],
         is_damaged: Callable[[str], bool] = lambda _node: False,
     ) -> None:
@@ -195,8 +195,8 @@ class Health:
         """Return whether to wait for a route: its kind can be expected, and no leader serves it instead."""
         if self._is_removed(route.node) or self._is_damaged(route.node):
             return False
-        is_promised = self._serving != Serving.AS_BEFORE and self.routes[route].error_name != "not-supported"
-        if is_promised and self._serving == Serving.EVERY_NODE:
+        is_promised = self._serving != MustServe.AS_BEFORE and self.routes[route].error_name != "not-supported"
+        if is_promised and self._serving == MustServe.EVERY_NODE:
             return True
         was_ever_served = any(peer.has_served for peer in self._states_by_node(route.kind).values())
         return (is_promised or was_ever_served) and not self._leader_instead_of(route)
@@ -222,7 +222,7 @@ class Health:
         return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _successes_of(self, route: Route) -> Successes:
-        return self._successes[Route(ANY_NODE, route.kind) if self._serving == Serving.AS_BEFORE else route]
+        return self._successes[Route(ANY_NODE, route.kind) if self._serving == MustServe.AS_BEFORE else route]
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
@@ -234,7 +234,7 @@ class Health:
         if outcome.refused and outcome.f in self._workload.exclusive:
             return True
         has_always_failed = state.failed_before_faults and not state.has_served
-        return has_always_failed and state.error_name not in NO_REPLY_ERRORS and self._serving == Serving.AS_BEFORE
+        return has_always_failed and state.error_name not in NO_REPLY_ERRORS and self._serving == MustServe.AS_BEFORE
 
     # Counting outcomes.
 
@@ -278,7 +278,7 @@ class Health:
 
     def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
         """Return the routes through which a new leader might serve the kinds that fail on these routes."""
-        if self._serving == Serving.EVERY_NODE:
+        if self._serving == MustServe.EVERY_NODE:
             return []
         failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
         kinds = dict.fromkeys(route.kind for route in failing_routes)
@@ -300,8 +300,8 @@ class Health:
 
     def _may_have_followers(self, kind: str) -> bool:
         """For a program that declares nothing, some node must never have served this kind before the faults."""
-        if self._serving != Serving.AS_BEFORE:
-            return self._serving == Serving.EVERY_NODE_OR_LEADER
+        if self._serving != MustServe.AS_BEFORE:
+            return self._serving == MustServe.EVERY_NODE_OR_LEADER
         return any(
             peer.failed_before_faults and not peer.served_before_faults for peer in self._states_by_node(kind).values()
         )
@@ -323,7 +323,7 @@ class Health:
         """Return whether the last error of a route can mean "not the leader"."""
         state = self.routes[route]
         is_certain = state.failure is not None and state.failure.type == "fail"
-        is_rejection = state.is_rejecting and (is_certain or self._serving == Serving.AS_BEFORE)
+        is_rejection = state.is_rejecting and (is_certain or self._serving == MustServe.AS_BEFORE)
         return is_rejection and not self._is_leaderless(route.kind)
 
     def _is_leaderless(self, kind: str) -> bool:

@@ -121,7 +121,7 @@ def _host_simulation(
 ) -> None:
     """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
     from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-    from chaosctl.runner.runtimes.virtual_clock import Interrupted, LimitReached
+    from chaosctl.runner.runtimes.virtual_clock import Interrupted, SimulationLimitError
 
     plan.experiment.code.activate()
 
@@ -144,7 +144,7 @@ def _host_simulation(
                 _max_events_per_s(plan),
                 is_interrupted=lambda: status.interrupted,
             )
-    except LimitReached as limit:
+    except SimulationLimitError as limit:
         record_limit(recorder, status.end_ns, str(limit))
 
 

@@ -36,7 +36,7 @@ from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.verify.counterexample import write_run
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 from chaosctl.support.errors import BadInput, RunError
 
 COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
@@ -107,7 +107,7 @@ def _repeat(folder: Path, results: Path) -> Path:
     draws = results.with_suffix(".draws")
     with draws.open("w", encoding="utf-8") as log, _logging_draws(log):
         if run.recording.info.is_counterexample:
-            new_folder, _ = write_run(Scope(plan), plan.seed, read_steps(folder, plan.subject.nodes), results)
+            new_folder, _ = write_run(BoundedSystem(plan), plan.seed, read_steps(folder, plan.subject.nodes), results)
         else:
             replayed = run_in_simulation(plan, results).without_rows()
             if replayed.interrupted:  # The missing rest is no divergence.

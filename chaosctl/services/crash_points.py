@@ -56,7 +56,7 @@ CLEAN_STOP = "SIGTERM"
 """In place of a point, these two stand for a plain crash and for a clean stop."""
 
 
-class Trial(NamedTuple):
+class PlannedCrash(NamedTuple):
     """One step of a run. It does the action, if it has one, and then crashes its target at each of the points."""
 
     target: str
@@ -90,11 +90,11 @@ class Trial(NamedTuple):
         return Crash(name=f"crash-{label}").model_copy(update=keys)
 
 
-def faults_of(trials: Iterable[Trial]) -> list[Fault]:
+def faults_of(trials: Iterable[PlannedCrash]) -> list[Fault]:
     return [fault for number, trial in enumerate(trials, 1) for fault in trial.faults(number)]
 
 
-class Rank(IntEnum):
+class TrialOrder(IntEnum):
     """The order of the trials. Each bug that we know of lay beside a change of a name or a length."""
 
     FIRST = 0
@@ -103,7 +103,7 @@ class Rank(IntEnum):
     CONTENT = 3
 
 
-class Point(NamedTuple):
+class CrashPoint(NamedTuple):
     """A distinct moment in the work of a service. An action may take the same step as the load, by other code."""
 
     service: str
@@ -130,7 +130,7 @@ class Point(NamedTuple):
 class CrashCase(NamedTuple):
     """A test case: a point, and how to crash there. It may get several trials."""
 
-    point: Point
+    point: CrashPoint
     is_power_cut: bool = False
     sole_copy: bool = False
 
@@ -139,7 +139,7 @@ class _Observation(NamedTuple):
     """A step that a node took in its files, with the action and the crashes that came before it."""
 
     event: FileStepSeen
-    lead_up: Trial
+    lead_up: PlannedCrash
 
 
 @dataclass
@@ -158,7 +158,7 @@ class PointSearch:
     _misses: Counter[CrashCase] = field(default_factory=Counter)
     _can_cut_power: bool = True
 
-    def survey(self) -> list[Trial]:
+    def survey(self) -> list[PlannedCrash]:
         """Return the first run. It does all twice, at both ends of a cluster, to show which names are made up."""
         system, trials = self.experiment.system, []
         for name in watched_services(system):
@@ -166,14 +166,17 @@ class PointSearch:
             actions = {key: each for key, each in system.services[name].actions.items() if not each.leave_out}
             for (action, table), node in product(actions.items(), ends):
                 if not table.start:  # That would be an upgrade, after which another program runs.
-                    trials.append(Trial("leader" if table.leader_only else node, action))
-            trials += [Trial(node, points=(ANY_MOMENT,)) for node in ends]
-            trials += [Trial(ends[0], points=(CLEAN_STOP,)), Trial(ends[1], points=(ANY_MOMENT, CLEAN_STOP))]
+                    trials.append(PlannedCrash("leader" if table.leader_only else node, action))
+            trials += [PlannedCrash(node, points=(ANY_MOMENT,)) for node in ends]
+            trials += [
+                PlannedCrash(ends[0], points=(CLEAN_STOP,)),
+                PlannedCrash(ends[1], points=(ANY_MOMENT, CLEAN_STOP)),
+            ]
         # A trial whose point never comes watches the nodes under the load alone.
-        under_load = Trial(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth)
+        under_load = PlannedCrash(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth)
         return [under_load, *trials]
 
-    def next_run(self) -> dict[CrashCase, Trial]:
+    def next_run(self) -> dict[CrashCase, PlannedCrash]:
         """Return the trials of the next run, in their order. It is empty if the search is over."""
         observations = self._observations_by_point()
         cases = self._due_cases(observations)[: self._max_trials_in_next_run()]
@@ -209,7 +212,7 @@ class PointSearch:
 
     # Choosing trials.
 
-    def _due_cases(self, points: Iterable[Point]) -> list[CrashCase]:
+    def _due_cases(self, points: Iterable[CrashPoint]) -> list[CrashCase]:
         """Return the cases that need another trial, the most urgent first."""
         reachable = [case for case in self._cases_at(points) if self._hits[case] or self._misses[case] < MAX_MISSES]
         due = [case for case in reachable if self._attempts(case) < self._first_visits(case)]
@@ -223,7 +226,7 @@ class PointSearch:
         limit = self.max_trials or MAX_FIRST_TRIALS
         return min(TRIALS_PER_RUN, max(0, limit - self.trial_count))
 
-    def _observations_by_point(self) -> dict[Point, list[_Observation]]:
+    def _observations_by_point(self) -> dict[CrashPoint, list[_Observation]]:
         """Return each point with its observations. The one that took the fewest faults to bring about is first."""
         system = self.experiment.system
         service_by_node: dict[str, str] = {}
@@ -234,14 +237,14 @@ class PointSearch:
             self._observations, key=lambda each: (len(each.lead_up.points), bool(each.lead_up.action))
         )
 
-        by_point: dict[Point, list[_Observation]] = defaultdict(list)
+        by_point: dict[CrashPoint, list[_Observation]] = defaultdict(list)
         for observation in simplest_first:
             event, lead_up = observation
             if event.node not in service_by_node or len(lead_up.points) >= MAX_CRASHES_IN_CHAIN:
                 continue
             action = "" if lead_up.points else lead_up.action
             for side in self._sides_of(event.step):
-                point = Point(service_by_node[event.node], names.general(event.step), side, action)
+                point = CrashPoint(service_by_node[event.node], names.general(event.step), side, action)
                 by_point[point].append(observation)
 
         # After a crash, a node takes the steps of the load and of an action again. That makes no new points.
@@ -257,7 +260,7 @@ class PointSearch:
             return "pre", "post"
         return () if self._why_no_power_cuts() else ("pre",)
 
-    def _cases_at(self, points: Iterable[Point]) -> Iterator[CrashCase]:
+    def _cases_at(self, points: Iterable[CrashPoint]) -> Iterator[CrashCase]:
         power_cut_choices = [False] if self._why_no_power_cuts() else [False, True]
         for point in points:
             sole_copy_choices = [False, True] if point.service == self._replicated_service else [False]
@@ -279,19 +282,19 @@ class PointSearch:
             return 'the file says promise = "no-fsync"'
         return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
 
-    def _rank(self, case: CrashCase) -> Rank:
+    def _rank(self, case: CrashCase) -> TrialOrder:
         """A trial with the sole copy takes several times as long, so at first only few points get one."""
         step = case.point.step
         if case.point.needs_more_time:
-            return Rank.CONTENT
+            return TrialOrder.CONTENT
         if case.is_power_cut and step.call != "tear":
-            return Rank.POWER_CUT
+            return TrialOrder.POWER_CUT
         is_first = not case.sole_copy or (case.point.follows_removal and not step.is_recovery)
-        return Rank.FIRST if is_first else Rank.SOLE_COPY
+        return TrialOrder.FIRST if is_first else TrialOrder.SOLE_COPY
 
     def _first_visits(self, case: CrashCase) -> int:
         """One crash may come just when there is nothing to lose. A replica has the sole copy for its second one."""
-        if self._rank(case) is not Rank.FIRST:
+        if self._rank(case) is not TrialOrder.FIRST:
             return 0
         return 2 if case.point.follows_removal and case.point.service != self._replicated_service else 1
 
@@ -307,7 +310,7 @@ class PointSearch:
             return False
         return self._misses[case] > 0 or all(each.event.count == 1 for each in observations)
 
-    def _trial(self, case: CrashCase, observations: list[_Observation]) -> Trial:
+    def _trial(self, case: CrashCase, observations: list[_Observation]) -> PlannedCrash:
         """Return a trial for a case. Further attempts vary the earlier faults, the node, or the pass of the point."""
         hits, misses = self._hits[case], self._misses[case]
         lead_ups = list(dict.fromkeys(each.lead_up for each in observations))
@@ -329,7 +332,7 @@ class PointSearch:
 
     # What was covered.
 
-    def _tried_points(self) -> set[Point]:
+    def _tried_points(self) -> set[CrashPoint]:
         return {case.point for case, count in self._hits.items() if count}
 
     def notes(self) -> Iterator[str]:
@@ -346,7 +349,7 @@ class PointSearch:
             yield f"Not tried: power cuts at these points ({why})."
         yield from self._blind_spots(points)
 
-    def _tried_notes(self, points: Sequence[Point]) -> Iterator[str]:
+    def _tried_notes(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         if not points:
             return
         crashes = list(self._hits.elements())
@@ -363,7 +366,7 @@ class PointSearch:
         yield f"Crashed at {where}, {how_often}, just before and just after these calls:"
         yield from self._by_file(points)
 
-    def _untried_notes(self, points: Sequence[Point]) -> Iterator[str]:
+    def _untried_notes(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         ever_missed = {case.point for case in self._misses}
         missed, writes_and_syncs, still_due = [], [], []
         for point in points:
@@ -385,7 +388,7 @@ class PointSearch:
             files = abbreviate(sorted({point.step.path for point in writes_and_syncs}))
             yield f"Seen but not tried: {count} points at writes and syncs of {files}. They need more --time."
 
-    def _by_file(self, points: Sequence[Point]) -> Iterator[str]:
+    def _by_file(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""
         files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         has_services = len(self.experiment.system.services) > 1
@@ -403,7 +406,7 @@ class PointSearch:
             texts = (occasion + ", ".join(dict.fromkeys(calls)) for occasion, calls in occasions.items())
             yield f"- {file}: {'; '.join(texts)}"
 
-    def _blind_spots(self, points: Sequence[Point]) -> Iterator[str]:
+    def _blind_spots(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         paths: dict[str, list[str]] = {}
         for mechanism, path in sorted(self._unseen_writes):
             paths.setdefault(mechanism, [])
@@ -428,7 +431,7 @@ def _observations_of(recording: Recording) -> Iterator[_Observation]:
         if event.time <= 0:
             continue
         begun = [step for step in steps if step.faults[0].start_ns <= event.time]
-        trial = Trial(event.node)
+        trial = PlannedCrash(event.node)
         latest_faults = begun[-1].faults if begun else ()
         for period in latest_faults:
             if period.start_ns <= event.time and event.node in period.row.targets:
@@ -438,7 +441,7 @@ def _observations_of(recording: Recording) -> Iterator[_Observation]:
         yield _Observation(event, trial)
 
 
-def _extended(trial: Trial, fault: Fault) -> Trial:
+def _extended(trial: PlannedCrash, fault: Fault) -> PlannedCrash:
     """Return the trial that also has this fault."""
     if isinstance(fault, Operator):
         return trial._replace(action=trial.action or fault.command)

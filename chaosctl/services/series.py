@@ -39,7 +39,7 @@ from chaosctl.runner.result import RunResult
 from chaosctl.search.explore import Display, ExploreOptions
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
-from chaosctl.services.crash_points import PointSearch, Trial, faults_of
+from chaosctl.services.crash_points import PlannedCrash, PointSearch, faults_of
 from chaosctl.services.deployment.steps import CRASH_POINTS, TIME_IS_USED
 from chaosctl.services.experiment.default_plan import DefaultPlan, default_plan
 from chaosctl.services.experiment.defaults import tests_election
@@ -199,7 +199,7 @@ class _Series:
             last = _blamed_step(run) or len(trials)
             self._single_out([trials[number - 1] for number in hit_numbers if number <= last])
 
-    def _single_out(self, trials: list[Trial]) -> None:
+    def _single_out(self, trials: list[PlannedCrash]) -> None:
         """Replace the failed run with one that has only the trial that is to blame, if that fails by itself too."""
         failed = self.state.results[-1]
         for trial in reversed(trials):

@@ -13,7 +13,7 @@ from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.analysis.history.files.stored_run import read_steps
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify.counterexample import write_run
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.cli.commands import stdout_of
 from tests.cli.json_schema import schema_errors
@@ -100,7 +100,7 @@ def test_report_draws_every_step_and_no_lost_message():
         Step("n1", "message", "vote", "n2"),
         Step("n2", "message", "heartbeat", "n1"),
     ]
-    scope = Scope(load_plan(file, seed=0, overrides=[], simulate=True))
+    scope = BoundedSystem(load_plan(file, seed=0, overrides=[], simulate=True))
     election, _ = write_run(scope, 0, steps, Path("election"))
     heartbeat = read_steps(election, scope.nodes)[-1]  # With its body, which a duplicate must name.
     write_run(scope, 0, [*steps, *[heartbeat] * 69, Step("n3", "crash")], Path("results"))

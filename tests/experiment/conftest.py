@@ -19,7 +19,7 @@ from chaosctl.node.pattern import Duration as Seconds
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.role import Role
 from chaosctl.runner.subjects import SUBJECTS, load_scope
-from chaosctl.runner.workloads.workload import Options as WorkloadOptions
+from chaosctl.runner.workloads.workload import WorkloadOptions
 
 MINIMAL_EXPERIMENT = """\
 name = "x"

@@ -20,7 +20,7 @@ from chaosctl.experiment import model
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.load import load
 from chaosctl.experiment.pattern_model import PatternExperiment
-from chaosctl.experiment.table import Table
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue, load_fault
 from chaosctl.runner.run import run_in_simulation
@@ -339,13 +339,13 @@ def test_pattern_rejects_the_key_of_a_fault_of_programs(effect):
 
 
 def test_every_key_has_a_row():
-    def declaration(table: type[Table], attribute: str) -> str:
+    def declaration(table: type[TableModel], attribute: str) -> str:
         owner = next(each for each in table.__mro__ if attribute in vars(each).get("__annotations__", ()))
         return f"{owner.__name__}.{attribute}"
 
     def keys_on_the_way(effect: Effect) -> set[str]:
         """Return the key of a setting, and those of the tables that hold it."""
-        table: type[Table] = PatternExperiment
+        table: type[TableModel] = PatternExperiment
         keys = set()
         tags = dict(re.findall(r'(kind|distribution) = "([\w-]+)"', " ".join(effect.context))[::-1])
         for key in re.sub(r"\[\d\]", "", effect.setting.partition("=")[0]).split("."):

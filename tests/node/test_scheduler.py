@@ -19,7 +19,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.role import Role
 from chaosctl.node.stepper import ForeignAwait, Stepper
 from chaosctl.runner.runtimes.simulation import run_simulated
-from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.units import to_ns
 from tests.node.fake_host import Bench, make_pattern
 from tests.runner.runtimes.simulated import launch
@@ -168,7 +168,7 @@ def test_tasks_that_never_all_wait_end_the_simulation(monkeypatch):
     async def script(role):
         role.spawn(script, role)
 
-    with pytest.raises(LimitReached, match="n1: tasks woke each other 100 times"):
+    with pytest.raises(SimulationLimitError, match="n1: tasks woke each other 100 times"):
         on_stepper(script)
 
 

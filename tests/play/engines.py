@@ -4,7 +4,7 @@ import threading
 from contextlib import contextmanager
 from pathlib import Path
 
-from chaosctl.play.engine import Control
+from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.game import Game
 from chaosctl.play.results import client_card
 from chaosctl.play.simulated import Simulated
@@ -41,6 +41,6 @@ def card_of(engine):
 def try_remedy(engine, remedy):
     """Return both results by their label."""
     wait_for_verdict(engine)
-    engine.control(Control("cure", name=remedy))
+    engine.control(PlaybackControl("cure", name=remedy))
     wait_for(lambda: engine.comparison and not engine.waits_for)
     return {label: results for label, *results in engine.comparison.rows}

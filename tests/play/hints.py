@@ -2,11 +2,11 @@
 
 from typing import NamedTuple
 
-from chaosctl.play.game import Command
+from chaosctl.play.game import PlayerCommand
 
 
 class Hint(NamedTuple):
-    steps: list[Command | int]
+    steps: list[PlayerCommand | int]
     """A number is a wait in milliseconds."""
     verdict: str
     remedies: dict[str, str]
@@ -14,17 +14,17 @@ class Hint(NamedTuple):
 
 
 def send(node, operation, value):
-    return Command("send", [node], operation, value)
+    return PlayerCommand("send", [node], operation, value)
 
 
 def transfer(node):
     return send(node, "transfer", {"from": "a0", "to": "a1", "amount": 10})
 
 
-ISOLATE, HEAL = Command("isolate", ["n1"]), Command("heal")
+ISOLATE, HEAL = PlayerCommand("isolate", ["n1"]), PlayerCommand("heal")
 HINTS = {
     "split-brain": Hint(
-        [Command("split", ["n1", "n2"]), 900, send("n1", "withdraw", 100), send("n5", "withdraw", 100), 300],
+        [PlayerCommand("split", ["n1", "n2"]), 900, send("n1", "withdraw", 100), send("n5", "withdraw", 100), 300],
         "fail",
         {"with the majority rule": "pass"},
     ),
@@ -37,7 +37,7 @@ HINTS = {
         [ISOLATE, send("n2", "write", [0, 1]), 500, send("n1", "read", 0), 700], "pass", {"with an AP store": "fail"}
     ),
     "raft": Hint(
-        [Command("isolate", ["leader"]), send("leader", "write", [0, 1]), 900, HEAL, 500],
+        [PlayerCommand("isolate", ["leader"]), send("leader", "write", [0, 1]), 900, HEAL, 500],
         "pass",
         {"with an AP store": "pass"},
     ),
@@ -45,22 +45,28 @@ HINTS = {
         [send("n1", "propose", 1), send("n3", "propose", 2), 500], "pass", {"without adopting accepted values": "fail"}
     ),
     "leader-workers": Hint(
-        [Command("crash", ["n1"]), 500, Command("operate", [], "promote"), 1200],
+        [PlayerCommand("crash", ["n1"]), 500, PlayerCommand("operate", [], "promote"), 1200],
         "pass",
         {"with a hot standby": "pass", "with automatic failover": "pass", "with both": "pass"},
     ),
     "two-phase-commit": Hint(
-        [transfer("n1"), 300, Command("arm", ["n1"], "message vote"), transfer("n1"), 1200],
+        [transfer("n1"), 300, PlayerCommand("arm", ["n1"], "message vote"), transfer("n1"), 1200],
         "pass",
         {"with TCC": "pass"},
     ),
     "tcc": Hint(
-        [transfer("n1"), 300, Command("crash", ["n3"]), transfer("n1"), 1000], "pass", {"with a message table": "pass"}
+        [transfer("n1"), 300, PlayerCommand("crash", ["n3"]), transfer("n1"), 1000],
+        "pass",
+        {"with a message table": "pass"},
     ),
     "message-transaction": Hint(
-        [Command("drop-next", [], "message end"), transfer("n2"), 1000], "pass", {"without the check-back": "fail"}
+        [PlayerCommand("drop-next", [], "message end"), transfer("n2"), 1000],
+        "pass",
+        {"without the check-back": "fail"},
     ),
     "outbox": Hint(
-        [Command("drop-next", [], "message delivered"), transfer("n1"), 1000], "pass", {"without the inbox": "fail"}
+        [PlayerCommand("drop-next", [], "message delivered"), transfer("n1"), 1000],
+        "pass",
+        {"without the inbox": "fail"},
     ),
 }

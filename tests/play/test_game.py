@@ -18,8 +18,8 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment.library import experiment_names
 from chaosctl.patterns import PATTERNS
 from chaosctl.play.data import tables_in
-from chaosctl.play.engine import Control
-from chaosctl.play.game import Action, Command, Game, Refused
+from chaosctl.play.engine import PlaybackControl
+from chaosctl.play.game import Action, Game, MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
 from chaosctl.play.simulated import Simulated
@@ -41,11 +41,11 @@ def random_command(chance, engine):
     game, action = engine.game, chance.choice(get_args(Action))
     nodes = chance.sample(game.info.nodes, min(len(game.info.nodes), chance.choice([1, 1, 2])))
     if action == "send":
-        return Command(
+        return PlayerCommand(
             action, nodes, *chance.choice([*game.next_examples(engine.rows.operations, engine.now_ns).items()])
         )
     sent = [row.id for row in engine.rows.messages if row.time <= engine.now_ns]
-    return Command(
+    return PlayerCommand(
         action,
         nodes,
         chance.choice([*(game.commands if action == "operate" else game.steps), ""]),
@@ -65,10 +65,10 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         painter = Painter(game.plan, game.info)
         go_to(engine, 700)
         for _ in range(16):
-            with suppress(Refused):
+            with suppress(MoveRefused):
                 engine.move(random_command(chance, engine))
             if chance.random() < 0.1 and game.moves:
-                engine.control(Control("undo"))
+                engine.control(PlaybackControl("undo"))
             go_to(engine, engine.now_ns // NS_PER_MS + chance.choice([0, 30, 200]))
             picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.view().holdings)
             assert "cannot be shown" not in [item.name for node in picture.nodes for item in node.items]
@@ -110,7 +110,7 @@ def test_every_shipped_pattern_and_service_opens():
 def game_after(*commands):
     game = Game("raft", ["workload.rate=10"], on_processes=False)
     for number, command in enumerate(commands, 1):
-        game.make_move(Command(*command), number * NS_PER_S, NO_ROWS)
+        game.make_move(PlayerCommand(*command), number * NS_PER_S, NO_ROWS)
     return game
 
 
@@ -140,8 +140,8 @@ WITHOUT_EFFECT = {
 @pytest.mark.parametrize(("why", "commands"), WITHOUT_EFFECT.items(), ids=WITHOUT_EFFECT)
 def test_a_move_without_effect_is_refused(why, commands):
     game = game_after(*commands[:-1])
-    with pytest.raises(Refused, match=why):
-        game.make_move(Command(*commands[-1]), 9 * NS_PER_S, NO_ROWS)
+    with pytest.raises(MoveRefused, match=why):
+        game.make_move(PlayerCommand(*commands[-1]), 9 * NS_PER_S, NO_ROWS)
     assert len(game.moves) == len(commands) - 1
 
 
@@ -158,7 +158,7 @@ def test_the_file_has_each_fault_with_its_times_but_no_crash_that_waited_in_vain
 
 def test_a_move_after_a_rewind_replaces_the_later_ones():
     game = game_after(("crash", ["n1"]), ("restart",), ("crash", ["n2"]))
-    game.make_move(Command("slow", ["n3"]), 1500 * NS_PER_MS, NO_ROWS)
+    game.make_move(PlayerCommand("slow", ["n3"]), 1500 * NS_PER_MS, NO_ROWS)
     assert [(each["name"], "duration" in each) for each in game.tables(game.moves, []).faults] == [
         ("crash-n1", False),
         ("slow-n3", False),
@@ -171,17 +171,17 @@ def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monke
     monkeypatch.setattr(Game, "make_move", lambda *arguments: (make_move(*arguments), time.sleep(0.1))[0])
     with simulating("raft") as engine:
         go_to(engine, 30_000)
-        engine.move(Command("slow", ["n2"]))
+        engine.move(PlayerCommand("slow", ["n2"]))
         wait_for(lambda: engine.advance() or engine.forecast)  # Nothing is left to simulate.
-        engine.move(Command("crash", ["n1"]))
+        engine.move(PlayerCommand("crash", ["n1"]))
         go_to(engine, 30_100)
 
 
 def test_a_move_is_refused_until_a_client_was_served():
     with simulating("raft") as engine:
         go_to(engine, 0)
-        with pytest.raises(Refused, match="still starting"):
-            engine.move(Command("crash", ["n1"]))
+        with pytest.raises(MoveRefused, match="still starting"):
+            engine.move(PlayerCommand("crash", ["n1"]))
 
 
 def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing():
@@ -189,7 +189,7 @@ def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing()
     with simulating("chain/chain.py", "seed=1") as engine:  # A few other seeds hit the bug of this example.
         Path("chain/chain-played.toml").write_text("mine")
         go_to(engine, 1000)
-        engine.move(Command("pause", ["n2"]))
+        engine.move(PlayerCommand("pause", ["n2"]))
     assert read_run(engine.finish()).verdict.verdict == "pass"
     assert Path("chain/chain-played.toml").read_text() == "mine"
     saved = Path("chain/chain-played-2.toml").read_text()
@@ -220,7 +220,7 @@ def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
     Path("mine.toml").write_text(f'grace = "3s"\nsystem.pattern = "single"\n{line}')
     with simulating("mine.toml", "seed=1", *overrides) as engine:
         go_to(engine, 1000)
-        engine.move(Command("crash", ["n1"]))
+        engine.move(PlayerCommand("crash", ["n1"]))
         assert wait_for(lambda: engine.forecast).verdict == "fail"
     assert "availability" in read_run(engine.finish()).verdict.why
     assert 'grace = "3s"' in Path("mine-played.toml").read_text()
@@ -229,7 +229,7 @@ def test_what_a_user_asks_of_the_system_holds_in_the_game_too(line, overrides):
 def test_a_game_is_saved_even_if_its_pattern_is_gone():
     shutil.copytree(EXAMPLES / "chain", "chain")
     engine = Simulated(Game("chain/chain.py", [], on_processes=False), Path("results"))
-    engine.game.make_move(Command("pause", ["n2"]), NS_PER_S, NO_ROWS)
+    engine.game.make_move(PlayerCommand("pause", ["n2"]), NS_PER_S, NO_ROWS)
     Path("chain/chain.py").unlink()
     with pytest.raises(RunError, match=r"is in chain/chain-played\.toml"):
         engine.play()
@@ -245,9 +245,9 @@ def test_an_application_is_refused_with_the_command_that_tests_it():
 def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
     with simulating("single") as engine:
         go_to(engine, 1000)
-        engine.move(Command("pause", ["n1"], ""))
+        engine.move(PlayerCommand("pause", ["n1"], ""))
         go_to(engine, 2500)
-        engine.move(Command("heal", [], ""))
+        engine.move(PlayerCommand("heal", [], ""))
         go_to(engine, 4000)
         picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
     downtime_s = read_run(engine.finish()).metrics.value("downtime")
@@ -265,7 +265,9 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     with simulating("mine.toml", "seed=1") as engine:
         assert "cannot measure a threshold on takeover-time" in engine.game.text_without_moves()
         go_to(engine, 1000)
-        engine.move(Command("crash", [[row.node for row in engine.rows.events if row.event == "became_leader"][-1]]))
+        engine.move(
+            PlayerCommand("crash", [[row.node for row in engine.rows.events if row.event == "became_leader"][-1]])
+        )
     assert "takeover-time" in read_run(engine.finish()).verdict.why
 
 
@@ -273,7 +275,7 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
 def test_turning_the_load_off_keeps_the_data_so_far():
     with simulating("tcc", "workload.rate=10") as engine:
         go_to(engine, 1000)
-        engine.move(Command("load-off"))
+        engine.move(PlayerCommand("load-off"))
         before = [row.value for row in engine.rows.operations if row.type == "invoke" and row.time <= engine.now_ns]
         go_to(engine, 4000)
         balances = {
@@ -326,7 +328,7 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
     with simulating("notes.py") as engine:
         for time_ms, value in ((0, 7), (500, 8)):
             go_to(engine, time_ms)
-            engine.move(Command("send", [], "write", ["k", value]))
+            engine.move(PlayerCommand("send", [], "write", ["k", value]))
         go_to(engine, 550)
         assert shown() == {
             "in memory": [("", "2", False)],
@@ -336,10 +338,10 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
         }
         assert engine.view().holdings["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
 
-        engine.move(Command("crash", ["n1"]))
+        engine.move(PlayerCommand("crash", ["n1"]))
         go_to(engine, 560)
         assert shown() == {"last": [("", "7", False)], "keys": [("k", "8", False)], "log": [(1, "7", False)]}
-        engine.control(Control("rewind", 0.3))
+        engine.control(PlaybackControl("rewind", 0.3))
         go_to(engine, 300)
         assert shown()["in memory"] == [("", "1", False)]
 
@@ -352,8 +354,8 @@ def test_no_run_or_sweep_pays_for_the_data_of_a_game(monkeypatch):
 @pytest.mark.thorough
 def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
     with simulating("tcc", "workload.rate=0") as engine:
-        engine.move(Command("isolate", ["n3"]))
-        engine.move(Command("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
+        engine.move(PlayerCommand("isolate", ["n3"]))
+        engine.move(PlayerCommand("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
         go_to(engine, 2000)
         try_remedy(engine, "with a message table")
         assert tables_in(engine.view().holdings)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.play.game import Command
+from chaosctl.play.game import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.play.engines import go_to, simulating
@@ -32,7 +32,7 @@ def test_moves_give_the_verdict_and_leave_these_nodes_serving(arguments, moves, 
     with simulating(*arguments.split()) as engine:
         go_to(engine, 1000)
         for move in moves:
-            engine.move(Command(*move))
+            engine.move(PlayerCommand(*move))
             go_to(engine, engine.now_ns // NS_PER_MS + 3000)
         picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, 2 * NS_PER_S)
         wait_for(lambda: engine.forecast and engine.forecast.time_ns == engine.now_ns)

@@ -3,8 +3,8 @@
 import pytest
 
 from chaosctl.patterns import PATTERNS, load_pattern
-from chaosctl.play.engine import Control
-from chaosctl.play.game import Command
+from chaosctl.play.engine import PlaybackControl
+from chaosctl.play.game import PlayerCommand
 from chaosctl.support.units import NS_PER_MS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS
@@ -17,7 +17,7 @@ def play(engine, steps):
             go_to(engine, engine.now_ns // NS_PER_MS + step)
         else:
             nodes = leaders[-1:] if step.nodes == ["leader"] else step.nodes
-            engine.move(Command(step.action, nodes, step.name, step.value))
+            engine.move(PlayerCommand(step.action, nodes, step.name, step.value))
 
 
 def shows_harm_to_data(engine):
@@ -27,7 +27,9 @@ def shows_harm_to_data(engine):
 def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
     for name in PATTERNS:
         if challenge := load_pattern(name).challenge:
-            assert {step.action for step in HINTS[name].steps if isinstance(step, Command)} <= set(challenge.moves)
+            assert {step.action for step in HINTS[name].steps if isinstance(step, PlayerCommand)} <= set(
+                challenge.moves
+            )
 
 
 @pytest.mark.thorough
@@ -49,5 +51,5 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
             try_remedy(engine, remedy)
             assert engine.view().forecast.verdict == verdict, engine.view().forecast.why
             assert shows_harm_to_data(engine) == (verdict == "fail")
-            engine.control(Control("cure"))
+            engine.control(PlaybackControl("cure"))
             assert card_of(engine) == as_played

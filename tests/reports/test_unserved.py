@@ -7,7 +7,7 @@ import pytest
 from rich.console import Console
 
 from chaosctl.analysis.metrics.unserved import MAX_DISTINCT_ERRORS, unserved_reasons
-from chaosctl.node.messages import Timer
+from chaosctl.node.messages import TimerSetting
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.ci import document, markdown
 from chaosctl.reports.details.unserved import costly_default, unserved_tables
@@ -120,9 +120,9 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
 @pytest.mark.parametrize(
     ("timer", "words"),
     [
-        (Timer("retry", 0.2), "twice `retry`, 100 ms"),
-        (Timer("retry", 1), "1 s, which follows from `retry`, 100 ms"),
-        (Timer("", 0.2), 'a node\'s timeout: "silent"'),
+        (TimerSetting("retry", 0.2), "twice `retry`, 100 ms"),
+        (TimerSetting("retry", 1), "1 s, which follows from `retry`, 100 ms"),
+        (TimerSetting("", 0.2), 'a node\'s timeout: "silent"'),
     ],
 )
 def test_a_wait_that_differs_from_its_option_is_told(store, timer, words):
@@ -161,7 +161,7 @@ def test_errors_are_grouped_by_wording_and_status():
 
 def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
     texts = [f"\x1b[2J<script>{letter}" + "x" * 10_000 for letter in ascii_lowercase] * 2
-    run = store(failing(RunBuilder(pattern=""), *texts, timer=Timer("forged", 1)))
+    run = store(failing(RunBuilder(pattern=""), *texts, timer=TimerSetting("forged", 1)))
     reasons = unserved_reasons(run.recording, "all")
     assert [reason.operations for reason in reasons] == [52 - 2 * MAX_DISTINCT_ERRORS] + [2] * MAX_DISTINCT_ERRORS
     assert len(main_reason(run)) < 500
@@ -170,7 +170,9 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
 
 
 def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
-    builder = failing(RunBuilder(options={"retry": 0.1}, default_times=("retry",)), "no", timer=Timer("retry", 0.1))
+    builder = failing(
+        RunBuilder(options={"retry": 0.1}, default_times=("retry",)), "no", timer=TimerSetting("retry", 0.1)
+    )
     for at_ms in range(300):
         builder.call(at_ms, 1)
     run = store(builder)

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from chaosctl.analysis.history.records import Operation
-from chaosctl.runner.health import Health, Serving
+from chaosctl.runner.health import Health, MustServe
 from chaosctl.runner.prober import Prober
 from chaosctl.runner.workloads.workload import Invocation
 
@@ -15,7 +15,7 @@ from chaosctl.runner.workloads.workload import Invocation
 @pytest.mark.parametrize("stuck", [[], ["2"]])
 def test_only_a_key_without_any_answer_is_unserved(stuck):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], exhaustible=())
-    health = Health(workload, Serving.EVERY_NODE, is_removed=lambda _node: False)
+    health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     now_ns = 0
 
     def read_all(failing):
@@ -39,7 +39,7 @@ def test_only_a_key_without_any_answer_is_unserved(stuck):
 def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write, unserved):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=())
     workload.next = lambda *_: Invocation("write" if len(rounds) >= first_round_with_write else "read", 1)
-    health = Health(workload, Serving.EVERY_NODE, is_removed=lambda _node: False)
+    health = Health(workload, MustServe.EVERY_NODE, is_removed=lambda _node: False)
     rounds = []
 
     def send(call, node):
@@ -59,7 +59,7 @@ def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write
 def test_a_key_that_a_follower_rejects_is_tried_at_the_other_nodes(leader, unserved):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda call: [call.value], probe_key=Invocation)
     workload.configure_mock(nodes=["n1", "n2"], exhaustible=())
-    health = Health(workload, Serving.EVERY_NODE_OR_LEADER, is_removed=lambda _node: False)
+    health = Health(workload, MustServe.EVERY_NODE_OR_LEADER, is_removed=lambda _node: False)
     rounds = []
 
     def send(call, node, leader=leader):

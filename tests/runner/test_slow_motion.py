@@ -17,7 +17,7 @@ from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe, delays
-from chaosctl.runner.runtimes.delays import MachineDelay, Stall
+from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.conftest import plan_of
@@ -242,7 +242,7 @@ def test_one_short_gap_in_the_probe_is_no_busy_machine(monkeypatch, gaps_s, is_b
 )
 def test_stalls_are_recorded_with_their_cause(cpu_ms, sync_ms, blamed, delays_ms, slowdown):
     def stall(length_ms):
-        return Stall((900 - length_ms) * NS_PER_MS, length_ms * NS_PER_MS)
+        return CpuStall((900 - length_ms) * NS_PER_MS, length_ms * NS_PER_MS)
 
     delay = MachineDelay("runner", cpu_ms * NS_PER_MS, stalls=(stall(cpu_ms),))
     journal = Mock(zero_ns=0, runtime=Mock(slowdown=1, now_ns=lambda: 900 * NS_PER_MS, take_delay=lambda: delay))

@@ -175,7 +175,9 @@ def test_a_service_that_promises_no_durability_gets_no_crash_points(run_for):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for, monkeypatch):
-    monkeypatch.setattr(series.PointSearch, "next_run", lambda _: {None: series.Trial("n1", points=("unlink a:pre",))})
+    monkeypatch.setattr(
+        series.PointSearch, "next_run", lambda _: {None: series.PlannedCrash("n1", points=("unlink a:pre",))}
+    )
     _, runs = run_for("--time 10m", has_seccomp=True)
     drawn = [plan.experiment for plan in runs.plans[1:] if not plan.experiment.has_file_point]
     assert runs.now_s == 600

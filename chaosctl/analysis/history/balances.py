@@ -3,7 +3,7 @@
 An *audit* is a client's read of all balances on one node. A *final* audit comes at the end of the run, after the
 workload has stopped. Goods are kept in accounts too: a sale moves one unit from `stock/ITEM` to `sold/ITEM`.
 
-The checks of transactions compare requests, commits and audits. Their main tool is the `Replay`: a node's opening
+The checks of transactions compare requests, commits and audits. Their main tool is the `AuditReplay`: a node's opening
 balances plus its commits must equal its final audit. If a0 opens with 100 and its node commits -30 and +5, the final
 audit must show 75.
 
@@ -47,7 +47,7 @@ class Audit(msgspec.Struct, frozen=True):
     balances: dict[str, int]
 
 
-class Replay(msgspec.Struct, frozen=True):
+class AuditReplay(msgspec.Struct, frozen=True):
     """A final audit, compared with a replay of its node's commits."""
 
     audit: Audit
@@ -138,7 +138,7 @@ def can_replay(recording: Recording, node: str) -> bool:
 
 
 @cached_per_recording
-def replays_of(recording: Recording) -> list[Replay]:
+def replays_of(recording: Recording) -> list[AuditReplay]:
     """Replay the commits before each final audit, for the nodes that allow it."""
     if not opening_balances(recording) or not commits_by_node(recording):
         return []
@@ -210,7 +210,7 @@ def _balances_read_before_transfers(recording: Recording) -> dict[str, int]:
     return balances
 
 
-def _replay(recording: Recording, audit: Audit) -> Replay:
+def _replay(recording: Recording, audit: Audit) -> AuditReplay:
     """Apply a node's commits to the opening balances, and find how many of them the audit shows."""
     opening = opening_balances(recording)
     commits = commits_by_node(recording).get(audit.node, [])
@@ -227,4 +227,4 @@ def _replay(recording: Recording, audit: Audit) -> Replay:
         balances.update(commits[applied_count].effects)
         applied_count += 1
     included = commits[:applied_count] if dict(balances) == audit.balances else None
-    return Replay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)
+    return AuditReplay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)

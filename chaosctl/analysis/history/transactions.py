@@ -87,7 +87,7 @@ class Branch(msgspec.Struct):
         return isinstance(self.last_event, Prepared)
 
 
-class Transaction(msgspec.Struct):
+class DistributedTransaction(msgspec.Struct):
     """A transaction across all nodes. A participant that emitted no event has no branch."""
 
     gid: str
@@ -136,12 +136,12 @@ class Transaction(msgspec.Struct):
 
 
 @cached_per_recording
-def transactions_of(recording: Recording) -> dict[str, Transaction]:
+def transactions_of(recording: Recording) -> dict[str, DistributedTransaction]:
     """Return all transactions by their `gid`."""
-    transactions: dict[str, Transaction] = {}
+    transactions: dict[str, DistributedTransaction] = {}
     coordinator_events: list[Began | Decided] = events_of(recording, Began, Decided)
     for event in coordinator_events:
-        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        transaction = transactions.setdefault(event.gid, DistributedTransaction(event.gid))
         transaction.participants.update(event.participants)
         if isinstance(event, Decided):
             transaction.decisions.append(event)
@@ -219,12 +219,12 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
     return [call for call in calls if call.invoked.index not in conflicts]
 
 
-def _add_branches(transactions: dict[str, Transaction], node: str, events: list[TransactionEvent]) -> None:
+def _add_branches(transactions: dict[str, DistributedTransaction], node: str, events: list[TransactionEvent]) -> None:
     """Add one participant's events, in the order of emission, to its branch of each transaction."""
     # A node may get a prepare twice, and refuse one copy. Its yes to the other one binds it, so that no is no vote.
     voted_yes = {event.gid for event in events if isinstance(event, Prepared | ReadOnly)}
     for event in events:
-        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        transaction = transactions.setdefault(event.gid, DistributedTransaction(event.gid))
         if isinstance(event, ReadOnly) or (isinstance(event, VotedNo) and event.gid in voted_yes):
             continue
         if not isinstance(event, VotedNo):

@@ -33,8 +33,8 @@ from chaosctl.analysis.metrics.metric import (
     PHASES,
     Dimension,
     Direction,
-    Observation,
     Observed,
+    ShareSample,
     counts_by_phase,
     shares_by_phase,
 )
@@ -106,9 +106,9 @@ class StaleReads:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
         all_reads = []
-        reads_by_side: defaultdict[str, list[Observation]] = defaultdict(list)
+        reads_by_side: defaultdict[str, list[ShareSample]] = defaultdict(list)
         for call, is_stale in checked_reads(observed.recording):
-            read = Observation(call.invoked.time, is_hit=is_stale)
+            read = ShareSample(call.invoked.time, is_hit=is_stale)
             all_reads.append(read)
             read_side = observed.phases.side_at(call.node, call.invoked.time)
             if read_side is not None:

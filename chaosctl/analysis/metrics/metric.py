@@ -13,7 +13,7 @@ longer one would make them look better.
 Most metrics collect their observations, and pass them to one of three functions:
 
 - `counts_by_phase` takes times, such as those of elections.
-- `shares_by_phase` takes `Observation`s, such as reads that were stale or not.
+- `shares_by_phase` takes `ShareSample`s, such as reads that were stale or not.
 - `longest_duration` takes `Interval`s, such as those from a crash to the next leader.
 
 Each value also says on how many observations it rests: its *samples*.
@@ -135,7 +135,7 @@ class Interval(NamedTuple):
         return self._replace(start_ns=start_ns, end_ns=end_ns)
 
 
-class Observation(NamedTuple):
+class ShareSample(NamedTuple):
     """One sample of a share. For the share of stale reads, it is a read, and a hit is a stale one."""
 
     time_ns: int
@@ -196,7 +196,7 @@ def counts_by_phase(
     return values
 
 
-def shares_by_phase(observed: Observed, observations: list[Observation], side: str = "") -> list[MeasuredValue]:
+def shares_by_phase(observed: Observed, observations: list[ShareSample], side: str = "") -> list[MeasuredValue]:
     """Return the share of hits for each phase that has observations. `side` only labels the values."""
     totals = Counter[str]()
     hits = Counter[str]()

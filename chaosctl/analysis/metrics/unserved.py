@@ -5,7 +5,7 @@
       6  client-timeout   workload.timeout, 5 s
 
 The reasons are read from the history, and never guessed. An error names the timer that caused it, because the node
-that gave up has put it there (`messages.Timer`).
+that gave up has put it there (`messages.TimerSetting`).
 
 The texts of errors are untrusted, and may all differ. So texts that differ only in their numbers count as one reason,
 and if that still leaves too many, the rare ones are merged.

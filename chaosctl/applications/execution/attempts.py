@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
-from chaosctl.applications.oracle.next_step import Done, next_step
+from chaosctl.applications.oracle.next_step import NothingWrong, next_step
 from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Change, FirstAttempt, Observation, Trial
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.relay import Reply
@@ -86,4 +86,4 @@ class Attempts:
         would_repeat_effect = (after != before or is_undecided) and not step.is_idempotent
         self.may_retry = reference.has_failed(step.name, observation.answers[-1]) and not would_repeat_effect
         if self.may_retry and after:  # The work may be done despite the error.
-            self.may_retry = not isinstance(next_step(replace(trial, observation=observation), reference), Done)
+            self.may_retry = not isinstance(next_step(replace(trial, observation=observation), reference), NothingWrong)

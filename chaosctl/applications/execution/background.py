@@ -32,7 +32,7 @@ PAUSE_FACTOR = 1.5
 """A silence counts as the end of the work if it is this much longer than any that was seen during work."""
 
 
-class Watch(NamedTuple):
+class IdleActivity(NamedTuple):
     """What happened while no request was sent."""
 
     messages: list[LabelledMessage]
@@ -153,7 +153,7 @@ class Background:
         self.learn_timers(watch, ticks, usual)
         self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
 
-    async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> Watch:
+    async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> IdleActivity:
         """Watch until each of these kinds has come, or else for the whole time."""
         harness, client = self._harness, self._client
         await harness.watcher.begin(set())
@@ -166,22 +166,22 @@ class Background:
         changes = harness.redactor.redact(await harness.watcher.read())
         unchanged = harness.watcher.table_names() - {each.table for each in changes}
         stamped = {table for table, _path in harness.watcher.new_times_s() if table in unchanged}
-        return Watch(client.messages_since(since_ns), changes, stamped)
+        return IdleActivity(client.messages_since(since_ns), changes, stamped)
 
-    def learn_timers(self, watch: Watch, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
+    def learn_timers(self, watch: IdleActivity, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
         """Learn these commits of a watch with their transactions, but no kind of message that requests cause too."""
         kind_of = self._client.kind_of
         exchanges = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
         messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
         written = set().union(*self.possible_ticks(messages).values())
-        of_timers = Watch(
+        of_timers = IdleActivity(
             messages=[each for each in messages if kind_of(each) not in kinds_of_requests],
             changes=[each for each in watch.changes if is_among(each.table, written)],
             stamped=tables_among(watch.stamped, written),
         )
         self._learn(of_timers)
 
-    def _learn(self, watch: Watch) -> None:
+    def _learn(self, watch: IdleActivity) -> None:
         client, warm_up = self._client, self._warm_up
         client.background_kinds.update(map(client.kind_of, watch.messages))
         warm_up.idle_changes += watch.changes
@@ -192,7 +192,7 @@ class Background:
             polled.update(message.reads, message.writes)
         warm_up.polled = sorted(polled)
 
-    async def _watch_after_work(self) -> Watch:
+    async def _watch_after_work(self) -> IdleActivity:
         """Return the first watch that has no late work of the requests so far."""
         services = self._client.system.services.values()
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
@@ -217,7 +217,7 @@ class Background:
             earlier_tables = tables
         return watch
 
-    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> Watch:
+    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> IdleActivity:
         """Return a watch from after a program has worked these tables off.
 
         If that work fell into every reference run and then ended, later requests would seem to have lost it.

@@ -23,7 +23,7 @@ from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.trial import TrialRunner
 from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
 from chaosctl.applications.experiment.trials import TrialTable
-from chaosctl.applications.oracle.next_step import Done, next_step
+from chaosctl.applications.oracle.next_step import NothingWrong, next_step
 from chaosctl.applications.records.trials import ResetTried, Trial, TrialEnded, WarmedUp, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.faults.schedule import Schedule
@@ -178,13 +178,13 @@ class Trials:
         self._reference.trials.append(trial)
 
     def _looks_wrong(self, trial: Trial) -> bool:
-        return not isinstance(next_step(trial, self._reference), Done)
+        return not isinstance(next_step(trial, self._reference), NothingWrong)
 
     def _needs_follow_up(self, trial: Trial) -> bool:
         if not trial.is_failover or trial.race or trial.not_injected_reason:
             return False
         advice = next_step(trial, self._reference)
-        return isinstance(advice, Done) or advice.is_question
+        return isinstance(advice, NothingWrong) or advice.is_question
 
     async def _reset_for_stacks(self, confirmed: Trial) -> None:
         """Get a stack trace for a confirmed trial, unless it has one, or the reset for that has run as a trial."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.experiment.faults import HeldMessage
+from chaosctl.applications.experiment.faults import HoldOneMessage
 from chaosctl.applications.experiment.trials import FailoverTrial
 from chaosctl.applications.records.trials import Absence, Trial
 from chaosctl.experiment.fault_table import When
@@ -62,7 +62,7 @@ class Failover:
         if self.trial.active_failure == "crash":
             self._failure = self._add(self.fault.injected())
             return self._failure
-        return self._add(HeldMessage(when=self.fault.when.as_when()))
+        return self._add(HoldOneMessage(when=self.fault.when.as_when()))
 
     def entry_for(self, program: str) -> int:
         """Return the number of a replica that can take the request. The scheduler may run inside the API."""

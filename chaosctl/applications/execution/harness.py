@@ -16,7 +16,7 @@ import trio
 from chaosctl.applications.execution.branches import Branches
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, SentStep, Step
+from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, ScenarioStep, SentStep
 from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
 from chaosctl.applications.experiment.trials import Race
 from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
@@ -26,7 +26,7 @@ from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.requests.application import Application
 from chaosctl.services.requests.queries import Backlog
 from chaosctl.services.requests.relay import Reply
-from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
@@ -60,8 +60,8 @@ class WaitingIterations(NamedTuple):
     """New iterations of a scenario. Each of the `requests`, one for each step, is about to be sent."""
 
     playbacks: list[Playback]
-    steps: Sequence[Step]
-    requests: list[Request]
+    steps: Sequence[ScenarioStep]
+    requests: list[ScenarioRequest]
 
     @property
     def has_given_up(self) -> bool:
@@ -106,7 +106,7 @@ class Harness:
         if experiment.workload.scenario:
             self.scenarios.append(Scenario(None))
 
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[ScenarioStep]:
         return [step for scenario in self.scenarios for step in scenario.steps]
 
     def start(self, scenario: Scenario) -> Playback:
@@ -114,7 +114,7 @@ class Harness:
         return Playback(scenario, workload, self.client, self.nursery, hang_ns=self.application.timeout_ns)
 
     @asynccontextmanager
-    async def iterations_at(self, steps: Sequence[Step], race: Race | None) -> AsyncIterator[WaitingIterations]:
+    async def iterations_at(self, steps: Sequence[ScenarioStep], race: Race | None) -> AsyncIterator[WaitingIterations]:
         """Bring new iterations up to the first of one or two steps, and end them afterwards. Raises Diverged."""
         first = min(steps, key=lambda step: step.number)
         donor = await self._donor(first, max(steps, key=lambda step: step.number))
@@ -128,7 +128,7 @@ class Harness:
                 ]
             yield WaitingIterations(playbacks, steps, requests)
 
-    async def _donor(self, first: Step, later: Step) -> Transcript | None:
+    async def _donor(self, first: ScenarioStep, later: ScenarioStep) -> Transcript | None:
         """Let another iteration draw the free values of a request that is sent ahead of its time, if it has any."""
         if later not in first.templates or not first.templates[later].needs_donor:
             return None
@@ -138,18 +138,18 @@ class Harness:
 
     # Taking reference runs.
 
-    async def require(self, steps: Sequence[Step], race: Race | None) -> None:
+    async def require(self, steps: Sequence[ScenarioStep], race: Race | None) -> None:
         """Make a reference run of one step, or of two in a row, unless there is one. Raises Diverged."""
         if not self.reference.runs_of([step.name for step in steps], race):
             await self.take(steps, race)
 
-    async def take(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
+    async def take(self, steps: Sequence[ScenarioStep], race: Race | None) -> ObservedRun:
         """Make one more reference run. Raises Diverged."""
         run = await self.observe_iteration(steps, race)
         self.add(self.redacted(steps, race, run))
         return run
 
-    async def observe_iteration(self, steps: Sequence[Step], race: Race | None) -> ObservedRun:
+    async def observe_iteration(self, steps: Sequence[ScenarioStep], race: Race | None) -> ObservedRun:
         """Observe these steps of a new iteration. Raises Diverged."""
         for _ in range(MAX_ATTEMPTS):
             async with self.iterations_at(steps, race) as iterations:
@@ -161,7 +161,7 @@ class Harness:
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
         return run
 
-    def redacted(self, steps: Sequence[Step], race: Race | None, run: ObservedRun) -> ReferenceRun:
+    def redacted(self, steps: Sequence[ScenarioStep], race: Race | None, run: ObservedRun) -> ReferenceRun:
         return ReferenceRun(
             requests=[step.name for step in steps],
             race=race,
@@ -177,7 +177,7 @@ class Harness:
         self.application.journal.event(ReferenceRunEnded, reference_run=reference_run)
 
     async def passes_scenario(
-        self, steps: Sequence[Step], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
+        self, steps: Sequence[ScenarioStep], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
     ) -> bool:
         """Return whether the scenario passes if these steps come one after the other, or the second one first.
 
@@ -193,7 +193,7 @@ class Harness:
         return False
 
     async def observe(
-        self, steps: Sequence[Step], requests: list[Request], *, answers_at_once: bool = False
+        self, steps: Sequence[ScenarioStep], requests: list[ScenarioRequest], *, answers_at_once: bool = False
     ) -> ObservedRun:
         """Send requests one after the other, to one replica after the other, and wait for the work of each."""
         since_ns = await self.begin_run(requests)
@@ -208,7 +208,7 @@ class Harness:
             runs.append(await self.read_run(replies, since_ns))
         return runs[-1]._replace(first_changes=runs[0].changes if steps[0] is not steps[-1] else [])
 
-    async def begin_run(self, requests: list[Request]) -> int:
+    async def begin_run(self, requests: list[ScenarioRequest]) -> int:
         """Wait until the application is idle, count the changes of these requests from then on, and return the time."""
         await self.client.wait_for_quiet()
         await self.watcher.begin({request.key for request in requests})
@@ -221,12 +221,14 @@ class Harness:
         lacks_effect = self.application.awaits_effects(since_ns)
         return ObservedRun(replies, changes, [], messages, lacks_effect=lacks_effect)
 
-    async def wait_for_work_of(self, step: Step, sent_ns: int) -> None:
+    async def wait_for_work_of(self, step: ScenarioStep, sent_ns: int) -> None:
         """Wait as a reference run does, without making one."""
         await self._wait_for_messages(step, [step], sent_ns, is_in_order=True)
         await self._changes_after_declared_work(sent_ns)
 
-    async def _wait_for_messages(self, step: Step, steps: Sequence[Step], sent_ns: int, *, is_in_order: bool) -> None:
+    async def _wait_for_messages(
+        self, step: ScenarioStep, steps: Sequence[ScenarioStep], sent_ns: int, *, is_in_order: bool
+    ) -> None:
         """Wait until one of the steps of a reference run causes no more messages.
 
         If its user sends it in the order of the scenario, earlier reference runs have shown what to wait for.
@@ -285,7 +287,9 @@ class Harness:
         )
 
 
-def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript | None) -> Request:
+def _predicted(
+    playback: Playback, first: ScenarioStep, later: ScenarioStep, donor: Transcript | None
+) -> ScenarioRequest:
     """Return the request that an iteration will send after the answer to its current one. Raises Diverged."""
     if later not in first.templates:
         raise Diverged(f"{later.name} cannot be sent before the answer to {first.name}")
@@ -293,7 +297,7 @@ def _predicted(playback: Playback, first: Step, later: Step, donor: Transcript |
         http = predict(first.templates[later], playback.transcript(), donor)
     except Unpredictable as error:
         raise Diverged(f"{later.name} cannot be sent ahead of its time: {later.scenario.explain(error)}") from None
-    return Request(
+    return ScenarioRequest(
         later.label,
         later.program,
         playback.id,

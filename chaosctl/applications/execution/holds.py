@@ -17,7 +17,7 @@ from itertools import dropwhile
 import trio
 
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
-from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.execution.playback import ScenarioStep
 from chaosctl.applications.execution.timers import TimerWatch, may_sweep, short_wait_ns
 from chaosctl.applications.plan.holds import is_commit
 from chaosctl.applications.records.trials import CLIENTS, HoldResult, KnownLock, Trial, UsualMessage
@@ -35,7 +35,7 @@ EXPIRY_MARGIN_NS = NS_PER_S
 class Hold:
     """The held message of one trial, which has begun at `since_ns`."""
 
-    def __init__(self, trial: Trial, step: Step, harness: Harness, since_ns: int, replies: list[Reply]) -> None:
+    def __init__(self, trial: Trial, step: ScenarioStep, harness: Harness, since_ns: int, replies: list[Reply]) -> None:
         self._replies = replies
         self.is_released = trio.Event()
         self._trial = trial
@@ -153,7 +153,7 @@ class Hold:
         has_expired.set()
         self._expired_lock = lock.name
 
-    async def let_through(self, second: Step, sent_ns: int, is_answered: Callable[[], bool]) -> None:
+    async def let_through(self, second: ScenarioStep, sent_ns: int, is_answered: Callable[[], bool]) -> None:
         """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
         client, trial, lock = self._client, self._trial, self._request.lock
         if not trial.until or self._not_outlasted:

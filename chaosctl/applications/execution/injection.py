@@ -21,7 +21,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.requests.relay import Reply
-from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.support.units import NS_PER_MS
 
 LOCK_WAIT_NS = 250 * NS_PER_MS
@@ -91,7 +91,7 @@ class Injector:
 
     # A fault.
 
-    async def _send_into_fault(self, request: Request, known_causes: set[str]) -> None:
+    async def _send_into_fault(self, request: ScenarioRequest, known_causes: set[str]) -> None:
         """Send a request, or all those of a burst, and wait until the fault is over."""
         if self._trial.until:
             await self._send_into_hold(request, known_causes)
@@ -106,7 +106,7 @@ class Injector:
         if isinstance(self._trial.fault, DelayTrial):  # The silence during a delay does not mean that the work is over.
             await self._clock.sleep(self._steps[0].quiet_ns)
 
-    async def _send_into_hold(self, request: Request, known_causes: set[str]) -> None:
+    async def _send_into_hold(self, request: ScenarioRequest, known_causes: set[str]) -> None:
         async def send() -> None:
             self._replies.append(await self._client.send(request, patience_s=self._hold.patience_s))
 

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from chaosctl.applications.execution.changes import FLEETING_S
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.execution.playback import Step
+from chaosctl.applications.execution.playback import ScenarioStep
 from chaosctl.applications.records.trials import Cell, Change, KnownLock, KnownRequest, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -53,7 +53,7 @@ class _Reading(NamedTuple):
 
 
 async def find_lock(
-    harness: Harness, step: Step, request: KnownRequest, messages: list[UsualMessage]
+    harness: Harness, step: ScenarioStep, request: KnownRequest, messages: list[UsualMessage]
 ) -> KnownLock | None:
     """Return the lock of a request, or None. Raises Diverged.
 
@@ -116,7 +116,9 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
             committed |= written[call.exchange] - queues
 
 
-async def _read_before(writes: list[_Write], step: Step, harness: Harness) -> tuple[dict[int, _Reading], _Reading]:
+async def _read_before(
+    writes: list[_Write], step: ScenarioStep, harness: Harness
+) -> tuple[dict[int, _Reading], _Reading]:
     """Send the request once. Return a reading for each write by its position, and one from the end."""
     client, watcher = harness.client, harness.watcher
     places = [(each.source, each.dest, each.label, each.nth) for each, _, _ in writes]

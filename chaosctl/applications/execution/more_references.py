@@ -29,11 +29,11 @@ from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.applications.execution.background import Background
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import REFERENCE_RUN_COUNT, Harness, ObservedRun
-from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.experiment.trials import CrashTrial, Race, TrialTable
-from chaosctl.applications.oracle.next_step import Done, SampleAgain, next_step
+from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, next_step
 from chaosctl.applications.records.trials import Injection, ProcessName, ReferenceRun, RestartObserved, Trial, WarmedUp
 from chaosctl.applications.reference.comparison import by_kind, tables_of
 from chaosctl.applications.reference.process_names import proven_names
@@ -42,7 +42,7 @@ from chaosctl.faults.schedule import Schedule
 
 SERIES_LENGTH = 5
 
-Order = tuple[Sequence[Step], Race | None]
+Order = tuple[Sequence[ScenarioStep], Race | None]
 """One request, or two in a row for a race."""
 
 
@@ -66,7 +66,7 @@ class TrialCache(msgspec.Struct, frozen=True):
         return TrialCache(self.process_names | other.process_names, self.no_ticks | other.no_ticks)
 
 
-def serial_orders(steps: Sequence[Step], race: Race | None) -> list[Order]:
+def serial_orders(steps: Sequence[ScenarioStep], race: Race | None) -> list[Order]:
     """Return the ways to send two requests one after the other, whose reference runs a trial of these steps needs."""
     if race == "together":
         earlier, later = sorted(steps, key=lambda step: step.number)
@@ -86,7 +86,7 @@ class MoreReferences:
     replicas: Replicas
     health: RecoveryCheck
     schedule: Schedule
-    _taken_over: set[tuple[str, Step]] = field(default_factory=set)
+    _taken_over: set[tuple[str, ScenarioStep]] = field(default_factory=set)
 
     def cache(self) -> TrialCache:
         return TrialCache(frozenset(self.harness.reference.process_names()), frozenset(self.background.no_ticks))
@@ -96,12 +96,14 @@ class MoreReferences:
         self.background.no_ticks |= cache.no_ticks
         self._record_names(cache.process_names)
 
-    def knows_one_leader(self, step: Step) -> bool:
+    def knows_one_leader(self, step: ScenarioStep) -> bool:
         """Return whether a single one of several replicas has done a step's work in all reference runs."""
         programs = self.replicas.first_active.keys() & {each.source for each in step.background_work}
         return any((program, step) not in self._taken_over for program in programs)
 
-    async def after(self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done) -> ReferenceRun | None:
+    async def after(
+        self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
+    ) -> ReferenceRun | None:
         """Test each harmless reason while the oracle's `advice` is to sample again. Return the trial's `later_run`."""
         reference = self.harness.reference
         is_compared = not (trial.not_injected_reason or trial.outage or trial.in_doubt)
@@ -156,7 +158,7 @@ class MoreReferences:
     # Chance, and lasting harm.
 
     async def _repeat_requests(
-        self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done
+        self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
     ) -> ReferenceRun | None:
         """Send the trial's requests again without a fault. Return a run that shows lasting harm, if one does."""
         later_run = None
@@ -171,7 +173,7 @@ class MoreReferences:
         return later_run
 
     def _orders_to_repeat(
-        self, trial: Trial, steps: Sequence[Step], advice: SampleAgain | Done
+        self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
     ) -> Iterator[tuple[Order, int]]:
         """Yield what to send, and how many reference runs of it are wanted in all."""
         differs_in = advice.differs_in if isinstance(advice, SampleAgain) else None
@@ -223,7 +225,7 @@ class MoreReferences:
         reference = self.harness.reference
         injection = Injection(reference_run_count=len(reference.runs))
         trial = Trial(name="", fault=_NoFault(request=run.requests[0], run=run), injection=injection, later_run=run)
-        return isinstance(next_step(trial, reference), Done)
+        return isinstance(next_step(trial, reference), NothingWrong)
 
     async def _begin_series(self, order: Order) -> None:
         harness = self.harness
@@ -240,7 +242,7 @@ class MoreReferences:
     async def _restart_again(self, first: ReferenceRun) -> None:
         """Restart the programs after the first run of a series. All other requests use that too, as it takes long."""
         harness, reference = self.harness, self.harness.reference
-        differing: dict[Step, ReferenceRun] = {}
+        differing: dict[ScenarioStep, ReferenceRun] = {}
         for step in harness.steps():
             if [step.name] != first.requests and reference.scope([step.name]).tables:
                 run = await self._take(([step], None))
@@ -269,7 +271,7 @@ class MoreReferences:
 
     # New leaders.
 
-    async def _observe_takeovers(self, steps: Sequence[Step]) -> None:
+    async def _observe_takeovers(self, steps: Sequence[ScenarioStep]) -> None:
         """Observe a takeover of each program. If these steps give it no work, another step shows what it writes."""
         for program in self.replicas.first_active:
             jobs = [step for step in self.harness.steps() if program in {each.source for each in step.background_work}]
@@ -281,7 +283,7 @@ class MoreReferences:
                     with suppress(Diverged):
                         await self._observe_takeover(program, step)
 
-    async def _observe_takeover(self, program: str, step: Step) -> None:
+    async def _observe_takeover(self, program: str, step: ScenarioStep) -> None:
         """Restart the idle replicas. The one that led in the warm-up stays down until another has done the work."""
         harness, client = self.harness, self.harness.client
         first, nodes = self.replicas.first_active[program], client.system.replicas()[program]
@@ -306,7 +308,7 @@ class MoreReferences:
             self.replicas.learn_election(program, reference_run)
             harness.add(reference_run)
 
-    def _is_done_once(self, step: Step, reference_run: ReferenceRun, observation: ObservedRun) -> bool:
+    def _is_done_once(self, step: ScenarioStep, reference_run: ReferenceRun, observation: ObservedRun) -> bool:
         """Return whether a new leader has done the work once. If it skips or repeats work, it is no reference."""
         reference = self.harness.reference
         scope = reference.scope([step.name])
@@ -341,5 +343,5 @@ class _NoFault(TrialTable):
         return False
 
 
-def _has_other_rows(advice: SampleAgain | Done) -> bool:
+def _has_other_rows(advice: SampleAgain | NothingWrong) -> bool:
     return isinstance(advice, SampleAgain) and advice.differs_in in ("rows", "traits")

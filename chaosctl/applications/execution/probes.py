@@ -13,7 +13,7 @@ from contextlib import closing
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.applications.execution.harness import Harness, ObservedRun
-from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.records.trials import Outage, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.runner.recovery import Recovery
@@ -125,7 +125,7 @@ class Probes:
                 unserved.append(UnservedOperation("The application", kind, str(error), is_required=not may_be_healthy))
         return unserved
 
-    async def _probe(self, step: Step, replica: int, work_timeout_ns: int) -> None:
+    async def _probe(self, step: ScenarioStep, replica: int, work_timeout_ns: int) -> None:
         is_read = step.name == self._request_to_read and replica == 0
         with closing(self._harness.start(step.scenario)) as playback:
             request = await playback.go_to(step, replica, work_timeout_ns=work_timeout_ns)
@@ -138,7 +138,7 @@ class Probes:
             self.run = await self._harness.read_run([reply], since_ns)
 
 
-def _steps_to_probe(harness: Harness, trial: Trial | None) -> list[Step]:
+def _steps_to_probe(harness: Harness, trial: Trial | None) -> list[ScenarioStep]:
     """Return the steps that the probes must reach, with those of each scenario in their order.
 
     A scenario is probed up to the trial's request, and further until each program that was hit has done visible work.
@@ -183,5 +183,5 @@ def _crashes_server(trial: Trial, reference: ReferenceBehavior) -> bool:
     return reference.warm_up.role_of(trial.fault.failed_service) == "server"
 
 
-def _has_work_of(step: Step, service: str) -> bool:
+def _has_work_of(step: ScenarioStep, service: str) -> bool:
     return any(kind.source == service and kind.is_request for kind in step.work)

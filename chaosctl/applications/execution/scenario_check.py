@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
-from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.records.trials import Answer, ReferenceRun, ScenarioResult, Trial
 from chaosctl.applications.reference.behavior import is_like
 from chaosctl.applications.reference.comparison import new_value
@@ -43,7 +43,9 @@ class ScenarioCheck:
             output = [self.harness.redactor.redact_output(line) for line in output]
         return ScenarioResult(failure_output=output, has_timed_out=iterations.has_given_up)
 
-    async def confirm(self, result: ScenarioResult, trial: Trial, steps: list[Step], held_ns: int) -> ScenarioResult:
+    async def confirm(
+        self, result: ScenarioResult, trial: Trial, steps: list[ScenarioStep], held_ns: int
+    ) -> ScenarioResult:
         """Return the result without a failure that needs no fault. The trial kept the answer for `held_ns`."""
         if result.failure_output is None:
             return result
@@ -53,7 +55,7 @@ class ScenarioCheck:
             return ScenarioResult(has_timed_out=True)
         return result
 
-    def _has_expected_answers(self, trial: Trial, steps: Sequence[Step]) -> bool:
+    def _has_expected_answers(self, trial: Trial, steps: Sequence[ScenarioStep]) -> bool:
         is_blocked = trial.in_doubt or trial.hold.hung_s  # The next request would only wait for the same thing.
         if trial.not_injected_reason or trial.fault.is_burst or is_blocked or len(trial.answers) < len(steps):
             return False
@@ -67,7 +69,7 @@ class ScenarioCheck:
     def _has_failed(self, trial: Trial) -> bool:
         return self.harness.reference.has_failed(trial.requests[0], trial.answers[-1])
 
-    async def _passes_without_fault(self, steps: list[Step], trial: Trial) -> bool:
+    async def _passes_without_fault(self, steps: list[ScenarioStep], trial: Trial) -> bool:
         """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
         if _treatment(trial) not in self._passes:
             passes = self._passes_if_repeated if trial.is_retried else self._passes_in_each_order
@@ -75,7 +77,7 @@ class ScenarioCheck:
                 self._passes[_treatment(trial)] = await passes(steps, trial)
         return self._passes.get(_treatment(trial), False)
 
-    async def _passes_if_repeated(self, steps: list[Step], trial: Trial) -> bool:
+    async def _passes_if_repeated(self, steps: list[ScenarioStep], trial: Trial) -> bool:
         """Send the request twice, and give the scenario the answer that is like the trial's, if either is."""
         await self.harness.require(steps * 2, "twice")
         runs = self.harness.reference.runs_of(trial.requests * 2, "twice")
@@ -84,7 +86,7 @@ class ScenarioCheck:
             return False
         return await self.harness.passes_scenario(steps * 2, "twice", is_overtaken=is_like_repeat)
 
-    async def _passes_in_each_order(self, steps: list[Step], trial: Trial) -> bool:
+    async def _passes_in_each_order(self, steps: list[ScenarioStep], trial: Trial) -> bool:
         """Try the orders that fit the answers, because the scenario may not expect its own request to come second."""
         is_overtaken = [False]
         if trial.race == "together" and any(step.is_safe for step in steps):

@@ -24,7 +24,7 @@ from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection import Injector
 from chaosctl.applications.execution.late_work import LateWork
 from chaosctl.applications.execution.more_references import MoreReferences, serial_orders
-from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.execution.recovery import STUCK, RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
@@ -75,7 +75,7 @@ class TrialRunner:
         return replace(planned, injection=Injection(not_injected_reason=reason, absence=after), recovery=recovery)
 
     async def _run_phases(
-        self, planned: Trial, steps: list[Step], known_causes: set[str], after: Absence | None
+        self, planned: Trial, steps: list[ScenarioStep], known_causes: set[str], after: Absence | None
     ) -> Trial:
         """Raises Diverged if the scenario does not get as far as its request."""
         harness, clock = self.harness, self.harness.client.clock
@@ -145,14 +145,14 @@ class TrialRunner:
 
     # Before the fault.
 
-    def _steps_of(self, trial: Trial) -> list[Step]:
+    def _steps_of(self, trial: Trial) -> list[ScenarioStep]:
         """Return the one or two steps of a trial. Raises _Impossible."""
         steps = {step.name: step for step in self.harness.steps()}
         if unknown := [name for name in trial.requests if name not in steps]:
             raise _Impossible(unknown_name_text("request", unknown[0], tuple(steps)).removesuffix("."))
         return [steps[name] for name in trial.requests]
 
-    async def _prepare(self, steps: list[Step], trial: Trial) -> None:
+    async def _prepare(self, steps: list[ScenarioStep], trial: Trial) -> None:
         """Make the reference runs with which the trial will be compared. Raises Diverged and _Impossible."""
         for (first, second), race in serial_orders(steps, trial.race):
             await self.harness.require([first, second], race)

@@ -18,7 +18,7 @@ import trio
 
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import Harness, ObservedRun
-from chaosctl.applications.execution.playback import Diverged, Step
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.records.trials import KnownRequest, WarmUp
 from chaosctl.applications.reference.behavior import bare_name
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -41,7 +41,7 @@ class UnreadStores:
         self._warm_up = warm_up
         self._since_s, self._since_ns = time.time(), harness.client.clock.now_ns()
 
-    async def record(self, runs: Mapping[Step, Sequence[ObservedRun]]) -> None:
+    async def record(self, runs: Mapping[ScenarioStep, Sequence[ObservedRun]]) -> None:
         warm_up = self._warm_up
         programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
         files = await self._written_files(self._since_s, {name: [] for name in programs})
@@ -121,9 +121,9 @@ class UnreadStores:
                 nursery.start_soon(ask, service)
         return files
 
-    async def _files_by_step(self, files: Files) -> defaultdict[Step, set[str]]:
+    async def _files_by_step(self, files: Files) -> defaultdict[ScenarioStep, set[str]]:
         """Run the scenarios once more, if there are such files. A step that is not reached may write to all."""
-        names: defaultdict[Step, set[str]] = defaultdict(lambda: _names(files))
+        names: defaultdict[ScenarioStep, set[str]] = defaultdict(lambda: _names(files))
         if not files:
             return names
         for scenario in self._harness.scenarios:

@@ -8,7 +8,7 @@ SEPARATION_S = 0.001
 """The driver decides for how long a message is held. This delay only separates that message from those before it."""
 
 
-class HeldMessage(Delay):
+class HoldOneMessage(Delay):
     """Holds the one message that fires its trigger, until the driver releases it (`PlannedFault.hold`)."""
 
     def holds_messages(self) -> bool:
@@ -19,7 +19,7 @@ class HeldMessage(Delay):
         effect.delay = ConstantSampler(SEPARATION_S)
 
 
-class Isolation(Reset):
+class ResetAll(Reset):
     """Also resets idle connections, because one that stays open may keep a lock, so that no replica can take over."""
 
     def impose(self, effect: Effect) -> None:

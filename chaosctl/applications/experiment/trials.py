@@ -10,9 +10,9 @@ from typing import ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
-from chaosctl.applications.experiment.faults import HeldMessage, Isolation
+from chaosctl.applications.experiment.faults import HoldOneMessage, ResetAll
 from chaosctl.experiment.fault_table import When
-from chaosctl.experiment.table import Table, TableWithKinds
+from chaosctl.experiment.table import TableModel, TableWithKinds
 from chaosctl.experiment.values import DurationRange, Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status
@@ -36,7 +36,7 @@ Failure = Literal["pause", "crash", "isolation"]
 """How a replica fails in a failover."""
 
 
-class MessageTrigger(Table):
+class MessageTrigger(TableModel):
     """The message at which a trial injects its fault."""
 
     model_config = ConfigDict(populate_by_name=True)
@@ -75,7 +75,7 @@ class TrialTable(TableWithKinds):
     """How often chaosctl runs the trial at most. It stops as soon as the trial goes wrong."""
 
     @classmethod
-    def kinds(cls) -> Mapping[str, type[Table]]:
+    def kinds(cls) -> Mapping[str, type[TableModel]]:
         return TRIALS
 
     def injected(self) -> Fault:
@@ -250,7 +250,7 @@ class HoldTrial(TrialAtMessage):
         return self
 
     def injected(self) -> Fault:
-        return HeldMessage(when=self.when.as_when())
+        return HoldOneMessage(when=self.when.as_when())
 
     @property
     def held_until(self) -> Until:
@@ -274,7 +274,7 @@ class RaceTrial(TrialAtMessage):
     expired. With `poll`, the hold lasts until a program has polled the rows of the second request."""
 
     def injected(self) -> Fault:
-        return HeldMessage(when=self.when.as_when())
+        return HoldOneMessage(when=self.when.as_when())
 
     @property
     def held_until(self) -> Until | None:
@@ -349,7 +349,7 @@ class FailoverTrial(TrialAtMessage):
             case "crash":
                 return Crash(when=when, target=self.target, until="takeover")
             case "isolation":
-                return Isolation(when=when, target=self.target)
+                return ResetAll(when=when, target=self.target)
 
     @property
     def failed_service(self) -> str:

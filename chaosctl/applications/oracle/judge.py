@@ -39,21 +39,21 @@ class Judgement(NamedTuple):
         return self.symptoms[0] if self.symptoms else None
 
 
-class JudgedRun(NamedTuple):
+class JudgedInstance(NamedTuple):
     """The reference behavior that one instance of the application has shown, and the verdict on each of its trials."""
 
     reference: ReferenceBehavior
     judgements: list[Judgement]
 
 
-def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[str] = ()) -> JudgedRun:
+def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[str] = ()) -> JudgedInstance:
     """Return the verdict on each trial of a recording. `ignore` and `matters` are those of `[expect]`."""
     warm_ups = events_of(recording, WarmedUp)
     reference = ReferenceBehavior(warm_ups[-1].warm_up if warm_ups else WarmUp(), ignore, matters)
     reference.runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     reference.restarts = {event.service: event.changes for event in events_of(recording, RestartObserved)}
     reference.trials = [event.trial for event in events_of(recording, TrialEnded)]
-    return JudgedRun(reference, [judge_trial(trial, reference) for trial in reference.trials])
+    return JudgedInstance(reference, [judge_trial(trial, reference) for trial in reference.trials])
 
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:

@@ -2,7 +2,7 @@
 
     Wait            The changes may not be final, because work is missing or a job is unfinished. Read them again later.
     SampleAgain     The wait is over, and something looks wrong. More reference runs may show that it varies anyway.
-    Done            Nothing more could change the result.
+    NothingWrong    Nothing more could change the result.
 
 The answer decides only what gets recorded. The verdict comes later, from the recording (`judge.py`).
 """
@@ -49,7 +49,7 @@ class SampleAgain:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Done:
+class NothingWrong:
     """Nothing looks wrong."""
 
     is_undone: bool
@@ -57,10 +57,12 @@ class Done:
 
 
 @overload
-def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[True]) -> Wait | Done: ...
+def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[True]) -> Wait | NothingWrong: ...
 @overload
-def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | Done: ...
-def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False) -> Wait | SampleAgain | Done:
+def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | NothingWrong: ...
+def next_step(
+    trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False
+) -> Wait | SampleAgain | NothingWrong:
     """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
     analysis = TrialAnalysis(trial, reference)
     # Each difference gets the wait and the reference runs of a bug, because the user may say later that it matters.
@@ -72,7 +74,7 @@ def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = Fa
 
     is_undone = tests_data(trial) and _is_undone(analysis)
     if not symptoms:
-        return Done(is_undone=is_undone)
+        return NothingWrong(is_undone=is_undone)
     return SampleAgain(
         differs_in=_what_differs(symptoms),
         tables=tuple(symptoms[0].subjects),

@@ -1,6 +1,6 @@
 """What does a request change without a fault, and which of the changes during a trial belong to that request?
 
-`ReferenceBehavior` holds the reference runs, and `Scope` uses them to tell a request's changes from all others.
+`ReferenceBehavior` holds the reference runs, and `RequestScope` uses them to tell a request's changes from all others.
 
 Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
 programs and begins a new *series* of runs. A value counts as varying only if it varies within one series,
@@ -17,7 +17,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from chaosctl.applications.records.trials import Answer, Change, ProcessName, ReferenceRun, Trial, UsualMessage, WarmUp
-from chaosctl.applications.reference.comparison import Comparison, Kind, Series, kind_of, kinds_of
+from chaosctl.applications.reference.comparison import DataComparison, Kind, Series, kind_of, kinds_of
 from chaosctl.applications.reference.process_names import ProcessNames, proven_names
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
 from chaosctl.services.experiment.application_model import covers
@@ -79,7 +79,7 @@ class ReferenceBehavior:
         """What each program writes when it starts."""
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
         self._matters = [each.replace("[]", "") for each in matters]
-        self._scopes: dict[frozenset[str], tuple[int, Scope]] = {}
+        self._scopes: dict[frozenset[str], tuple[int, RequestScope]] = {}
         self._views: dict[tuple[str, ...], ReferenceBehavior] = {}
 
     def runs_of(self, requests: Sequence[str], race: str | None = None) -> list[ReferenceRun]:
@@ -121,7 +121,7 @@ class ReferenceBehavior:
         """Return where rows name a process, as restarts of this instance or of another have proven."""
         return {*self.warm_up.process_names, *proven_names(self.runs)}
 
-    def scope(self, requests: Iterable[str]) -> "Scope":
+    def scope(self, requests: Iterable[str]) -> "RequestScope":
         """Return the scope of these requests, which is cached until the runner has added something."""
         names = frozenset(requests)
         warm_up = self.warm_up
@@ -129,7 +129,7 @@ class ReferenceBehavior:
         version += len(warm_up.process_names)
         cached_version, scope = self._scopes.get(names, (None, None))
         if scope is None or cached_version != version:
-            scope = Scope(self, names)
+            scope = RequestScope(self, names)
             self._scopes[names] = version, scope
         return scope
 
@@ -186,7 +186,7 @@ class ReferenceBehavior:
         return False
 
 
-class Scope:
+class RequestScope:
     """Sorts the changes during one request, or during the two of a race, into three groups.
 
     `own`             the work of these requests, which is compared with a reference run
@@ -198,7 +198,7 @@ class Scope:
         self._reference = reference
         self._warm_up = reference.warm_up
         self._runs = [run for run in reference.runs if requests.issuperset(run.requests)]
-        self._comparisons: dict[str | None, Comparison] = {}
+        self._comparisons: dict[str | None, DataComparison] = {}
 
         changes = list(_changes_of(self._runs))
         self.tables = {change.table for change in changes if not change.is_foreign}
@@ -214,14 +214,14 @@ class Scope:
             if name in requests:
                 self._shared_kinds |= always
 
-    def comparison(self, race: str | None = None) -> Comparison:
+    def comparison(self, race: str | None = None) -> DataComparison:
         """Return how changes are compared, as inferred from the runs of single requests and those for this race.
 
         Runs for other races do not count: if a bug shows in one by chance, it must not hide that bug in all trials.
         """
         if race not in self._comparisons:
             names = ProcessNames(self._reference.process_names(), self._reference.runs)
-            self._comparisons[race] = Comparison(self._series(race), names)
+            self._comparisons[race] = DataComparison(self._series(race), names)
         return self._comparisons[race]
 
     def _series(self, race: str | None) -> list[Series]:

@@ -86,7 +86,7 @@ def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
     return [change.cells[path] for change in changes if path in change.cells]
 
 
-class Comparison:
+class DataComparison:
     """Infers from reference runs how to compare each column, and then compares changes in that way."""
 
     def __init__(self, all_series: Sequence[Series], process_names: ProcessNames) -> None:

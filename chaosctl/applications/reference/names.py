@@ -9,19 +9,19 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from chaosctl.applications.records.trials import Change
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kinds_of
+from chaosctl.applications.reference.comparison import DataComparison, Mismatch, by_kind, kinds_of
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, LENGTH, without_items
 
 MAX_CANDIDATES = 30
 """An expected row is compared with at most so many rows of the trial, to avoid quadratic time."""
 
 
-def differing_names(mismatch: Mismatch, comparison: Comparison) -> list[str]:
+def differing_names(mismatch: Mismatch, comparison: DataComparison) -> list[str]:
     """Return the tables whose number of rows differs, and the columns whose values do, sorted."""
     return sorted({name for _rows, names in _differences(mismatch, comparison) for name in names})
 
 
-def rows_that_differ_in(names: list[str], mismatch: Mismatch, comparison: Comparison) -> Mismatch:
+def rows_that_differ_in(names: list[str], mismatch: Mismatch, comparison: DataComparison) -> Mismatch:
     """Return the part of a mismatch that shows these names."""
     others = [
         rows for rows, own in _differences(mismatch, comparison) if not any(is_inside(each, names) for each in own)
@@ -46,7 +46,7 @@ def outermost(names: Iterable[str]) -> list[str]:
     return sorted(name for name in unique if not is_inside(name, unique - {name}))
 
 
-def _differences(mismatch: Mismatch, comparison: Comparison) -> Iterator[tuple[list[Change], list[str]]]:
+def _differences(mismatch: Mismatch, comparison: DataComparison) -> Iterator[tuple[list[Change], list[str]]]:
     """Yield each row, together with the most similar one of the other side if one is left, and what differs."""
     surplus, missing = by_kind(mismatch.surplus), by_kind(mismatch.missing)
     for kind in kinds_of(mismatch.changes):

@@ -38,7 +38,7 @@ class Projection(NamedTuple):
     is_exact: bool = False
 
 
-class Step(NamedTuple):
+class Delta(NamedTuple):
     """By how much a number has moved."""
 
     size: float
@@ -147,7 +147,7 @@ class _KnownTimes:
             whole_digits = len(f"{max(abs(old), abs(new)):.0f}")
             reliable_decimals = max(0, 15 - whole_digits)  # A float has 15 reliable digits.
             wanted_decimals = max(6, 2 - floor(log10(abs(new - old) or 1)))  # The smallest step keeps three digits.
-            return Step(round(new - old, min(wanted_decimals, reliable_decimals)))
+            return Delta(round(new - old, min(wanted_decimals, reliable_decimals)))
         step = step_s(old, new)
         if not step:
             return self.by_value(old, new)

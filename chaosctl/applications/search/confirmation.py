@@ -13,7 +13,7 @@ from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_re
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.search.instance import Try
 from chaosctl.applications.search.pool import WorkerPool
-from chaosctl.applications.search.schedule import Schedule
+from chaosctl.applications.search.schedule import TrialSchedule
 
 TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
@@ -26,10 +26,10 @@ def repetition_of(trial: PlannedTrial) -> TrialTable:
     return trial.fault.model_copy(update={"count": TRIES})
 
 
-class Confirmation:
+class Confirmer:
     """Chooses the suspects to repeat, and directs the one worker that repeats them."""
 
-    def __init__(self, pool: WorkerPool, schedule: Schedule, record: Search) -> None:
+    def __init__(self, pool: WorkerPool, schedule: TrialSchedule, record: Search) -> None:
         self._pool = pool
         self._schedule = schedule
         self._record = record

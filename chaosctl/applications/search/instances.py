@@ -1,7 +1,8 @@
 """Starts the process of an instance (`instance.py`) on this machine, or as a job on a Dask cluster.
 
-Either way, its reports go to a listener, and the last is always `Ended`. On a cluster, the job passes the same lines on
-through two queues of the scheduler, and at the end the folder of the run. Each side gives up if the other is silent.
+Either way, its reports go to a listener, and the last is always `InstanceEnded`. On a cluster, the job passes the
+same lines on through two queues of the scheduler, and at the end the folder of the run. Each side gives up if
+the other is silent.
 """
 
 import asyncio
@@ -26,7 +27,15 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.folder import LATEST_LINK, create_run_folder
 from chaosctl.applications.records.encoding import decode, encode
-from chaosctl.applications.search.instance import PULSE_S, Job, Order, Report, Started, Waiting, file_digest
+from chaosctl.applications.search.instance import (
+    PULSE_S,
+    CurrentActivity,
+    InstanceStarted,
+    Job,
+    Order,
+    Report,
+    file_digest,
+)
 from chaosctl.runner.result import Failed
 from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
 from chaosctl.search.pool.dask import WORKER_TIMEOUT_S, connect
@@ -52,7 +61,7 @@ MAX_ATTEMPTS = 3
 _HEARTBEAT, _STOP = "", "stop"
 
 
-class Ended(msgspec.Struct, frozen=True, tag=True):
+class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
     """The last report."""
 
     failure: Failed | None = None
@@ -63,8 +72,8 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     """From a cluster: the content of that folder."""
 
 
-Listener = Callable[[Report | Ended], None]
-"""Is called from another thread. The first report is `Waiting`, as soon as the instance has a machine."""
+Listener = Callable[[Report | InstanceEnded], None]
+"""Is called from another thread. The first report is `CurrentActivity`, as soon as the instance has a machine."""
 
 
 class Instance(Protocol):
@@ -96,7 +105,7 @@ class LocalInstance:
         self._watchdog = threading.Thread(target=self._kill_if_frozen, daemon=True)
         self._watchdog.start()
         self.send(job)
-        listener(Waiting("starting"))
+        listener(CurrentActivity("starting"))
         threading.Thread(target=self._listen, args=(listener,), daemon=True).start()
 
     def send(self, order: Order | Job) -> None:
@@ -132,7 +141,7 @@ class LocalInstance:
                 except msgspec.DecodeError as error:  # The search must not wait for a report that it cannot read.
                     report = Failed(f"a report of the process that ran the application cannot be read: {error}")
                     self.interrupt()
-                if isinstance(report, Started):
+                if isinstance(report, InstanceStarted):
                     folder = report.folder
                 elif isinstance(report, Failed) and not failure:
                     failure = report
@@ -143,7 +152,7 @@ class LocalInstance:
         self._has_ended.set()
         self._watchdog.join()
         self.interrupt()
-        listener(Ended(failure, bool(status), folder))
+        listener(InstanceEnded(failure, bool(status), folder))
 
 
 class Cluster:
@@ -185,7 +194,7 @@ class Cluster:
 
     def run(self, job: Job, results: Path, name: str) -> Callable[[], Path]:
         """Start a whole run. Return a function that waits for it, and returns its folder here or raises its error."""
-        reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+        reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
         self.start(job, reports.put)
 
         def wait() -> Path:
@@ -203,7 +212,7 @@ class Cluster:
         return wait
 
 
-def unpack(ended: Ended, results: Path, name: str) -> Ended:
+def unpack(ended: InstanceEnded, results: Path, name: str) -> InstanceEnded:
     """Make a run of the experiment `name` from an archive, and return the report as if it came from this machine.
 
     Raises RunError if the archive is damaged.
@@ -218,7 +227,7 @@ def unpack(ended: Ended, results: Path, name: str) -> Ended:
     except (tarfile.TarError, EOFError, ValueError, OSError) as error:
         raise RunError(f"a worker has returned a damaged run: {error}") from error
     failure = ended.failure and replace(ended.failure, error=ended.failure.error.replace(ended.folder, str(folder)))
-    return Ended(failure, ended.is_killed, str(folder))
+    return InstanceEnded(failure, ended.is_killed, str(folder))
 
 
 def _extract(tar: tarfile.TarFile, folder: Path) -> None:
@@ -253,22 +262,24 @@ class _RemoteInstance:
 
     def _run(self, job: Job, listener: Listener) -> None:
         client, name = self._cluster.client, f"chaosctl-{uuid4().hex}"
-        ended = Ended(Failed("the cluster has lost a job."), is_killed=True)
+        ended = InstanceEnded(Failed("the cluster has lost a job."), is_killed=True)
         try:
             with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
                 channel.put(encode(job).decode())
                 ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
         except (OSError, RuntimeError, CancelledError) as error:
-            ended = Ended(Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True)
+            ended = InstanceEnded(
+                Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True
+            )
         finally:  # Whatever Dask raises, the search must not wait for ever.
             listener(ended)
 
-    def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> Ended:
+    def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> InstanceEnded:
         """Return the last report, or raise an error that says why none will come. Dropping `future` cancels it."""
         while True:
             was_done = future.done()
             for line in channel.get():
-                if isinstance(report := decode(line, Report | Ended), Ended):
+                if isinstance(report := decode(line, Report | InstanceEnded), InstanceEnded):
                     return report
                 listener(report)
             if was_done or channel.is_silent:
@@ -279,7 +290,7 @@ class _RemoteInstance:
             with suppress(queue.Empty):
                 channel.put(self._orders.get(timeout=POLL_S if channel.heard_s else PENDING_POLL_S))
                 if channel.heard_s is None:  # Only an interruption comes before the job has found a worker.
-                    return Ended()
+                    return InstanceEnded()
 
 
 class _Channel:
@@ -316,8 +327,8 @@ def _without_secrets(job: Job) -> Job:
     return replace(job, overrides=masking.mask(job.overrides))
 
 
-def _wait_for_end(reports: queue.SimpleQueue[Report | Ended]) -> Ended:
-    while not isinstance(report := reports.get(), Ended):
+def _wait_for_end(reports: queue.SimpleQueue[Report | InstanceEnded]) -> InstanceEnded:
+    while not isinstance(report := reports.get(), InstanceEnded):
         pass
     return report
 
@@ -327,7 +338,7 @@ def _wait_for_end(reports: queue.SimpleQueue[Report | Ended]) -> Ended:
 
 async def _check_on_worker(job: Job) -> str:
     """Return why this machine cannot run the job, or ""."""
-    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
     LocalInstance(replace(job, task="check"), reports.put)
     ended = await asyncio.to_thread(_wait_for_end, reports)  # This is the worker's event loop.
     return ended.failure.error if ended.failure else ""
@@ -355,9 +366,9 @@ def _run_on_worker(name: str) -> None:
         channel.put(encode(replace(ended, folder=folder if data else "", archive=data)).decode())
 
 
-def _relay(job: Job, channel: _Channel) -> Ended:
+def _relay(job: Job, channel: _Channel) -> InstanceEnded:
     """Run an instance for the other side of the channel. It has ended when this returns or raises."""
-    reports: queue.SimpleQueue[Report | Ended] = queue.SimpleQueue()
+    reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
     instance, report = LocalInstance(job, reports.put), None
     try:
         while True:
@@ -370,11 +381,11 @@ def _relay(job: Job, channel: _Channel) -> Ended:
                 else:
                     instance.send(decode(line, Order))
             with suppress(queue.Empty):
-                if isinstance(report := reports.get(timeout=POLL_S), Ended):
+                if isinstance(report := reports.get(timeout=POLL_S), InstanceEnded):
                     return report
                 channel.put(encode(report).decode())
     finally:
-        if not isinstance(report, Ended):
+        if not isinstance(report, InstanceEnded):
             instance.interrupt()
             _wait_for_end(reports)
 

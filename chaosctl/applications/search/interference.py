@@ -11,7 +11,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.instance import Up
 from chaosctl.applications.search.pool import WorkerPool
-from chaosctl.applications.search.schedule import Schedule
+from chaosctl.applications.search.schedule import TrialSchedule
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.applications.search.worker import Worker
 from chaosctl.runner.result import Failed
@@ -20,7 +20,7 @@ from chaosctl.runner.result import Failed
 class InterferenceGuard:
     """Decides what may run at the same time, and takes back the results that another instance may have spoiled."""
 
-    def __init__(self, pool: WorkerPool, schedule: Schedule, bookkeeper: Bookkeeper) -> None:
+    def __init__(self, pool: WorkerPool, schedule: TrialSchedule, bookkeeper: Bookkeeper) -> None:
         self._pool = pool
         self._schedule = schedule
         self._bookkeeper = bookkeeper

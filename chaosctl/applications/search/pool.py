@@ -20,8 +20,8 @@ from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
-from chaosctl.applications.search.instance import MAX_CACHE_BYTES, Adopt, Job, Learn, Report, Started, Up
-from chaosctl.applications.search.instances import Cluster, Ended, LocalInstance, unpack
+from chaosctl.applications.search.instance import MAX_CACHE_BYTES, Adopt, InstanceStarted, Job, Learn, Report, Up
+from chaosctl.applications.search.instances import Cluster, InstanceEnded, LocalInstance, unpack
 from chaosctl.applications.search.worker import TrialResult, Worker
 from chaosctl.runner.result import Failed
 from chaosctl.support.errors import BadInput
@@ -41,7 +41,7 @@ class WorkerPool:
         self._job = job
         self._cluster = cluster
         self._bookkeeper = bookkeeper
-        self._reports: queue.SimpleQueue[tuple[Worker, Report | Ended]] = queue.SimpleQueue()
+        self._reports: queue.SimpleQueue[tuple[Worker, Report | InstanceEnded]] = queue.SimpleQueue()
         self._capacity: Capacity | None = None
         if worker_count:
             self.max_workers = worker_count
@@ -147,15 +147,15 @@ class WorkerPool:
 
     # Watching.
 
-    def receive_reports(self) -> Iterator[tuple[Worker, Report | Ended]]:
+    def receive_reports(self) -> Iterator[tuple[Worker, Report | InstanceEnded]]:
         """Yield the reports that have arrived, after a short wait for the first one."""
         with suppress(queue.Empty):
             yield self._reports.get(timeout=TURN_S)
             while True:
                 yield self._reports.get_nowait()
 
-    def note_started(self, worker: Worker, started: Started) -> None:
-        if self._cluster:  # That folder is on another machine, and arrives with `Ended`.
+    def note_started(self, worker: Worker, started: InstanceStarted) -> None:
+        if self._cluster:  # That folder is on another machine, and arrives with `InstanceEnded`.
             return
         results = Path(self._job.results)  # Reports name this folder as the user did, so it is not resolved.
         self._note_folder(worker, results / Path(started.folder).resolve().relative_to(results.resolve()))
@@ -181,7 +181,7 @@ class WorkerPool:
             if not worker.trial:
                 worker.dismiss()
 
-    def note_ended(self, worker: Worker, ended: Ended) -> None:
+    def note_ended(self, worker: Worker, ended: InstanceEnded) -> None:
         """Keep those results of a worker that count, and set its `failure` if it was lost."""
         worker.has_ended = True
         ended = unpack(ended, self._results_folder(), self._bookkeeper.record.experiment)

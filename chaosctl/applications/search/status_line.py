@@ -4,9 +4,9 @@ import time
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.records.exploration import Search
-from chaosctl.applications.search.bookkeeping import Progress
+from chaosctl.applications.search.bookkeeping import ProgressDisplay
 from chaosctl.applications.search.pool import WorkerPool
-from chaosctl.applications.search.schedule import Schedule
+from chaosctl.applications.search.schedule import TrialSchedule
 from chaosctl.support.text import printable
 
 LOG_INTERVAL_S = 20
@@ -18,7 +18,7 @@ BAR_CHARS = 20
 class StatusLine:
     """Describes the state of the pool and the schedule."""
 
-    def __init__(self, progress: Progress, pool: WorkerPool, schedule: Schedule, record: Search) -> None:
+    def __init__(self, progress: ProgressDisplay, pool: WorkerPool, schedule: TrialSchedule, record: Search) -> None:
         self._progress = progress
         self._pool = pool
         self._schedule = schedule

@@ -21,7 +21,7 @@ to receive. It then wins every election, but hears no majority, and so serves no
 from typing import Any, ClassVar, Literal
 
 from chaosctl.node.challenge import Remedy
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
@@ -301,7 +301,7 @@ class Member(Role["BullyOptions"]):
         else:
             await self.reply(request, answer)
 
-    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
+    async def refuse(self, request: Message, timer: TimerSetting | None = None) -> None:
         """Refuse a client, and name the coordinator if one is known."""
         hint = self.coordinator if self.coordinator != self.node_id else None
         text = "no leader that a majority answers"

@@ -22,7 +22,7 @@ from typing import Any, Literal
 import msgspec
 
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
@@ -437,7 +437,7 @@ class Voter(Role["VoterOptions"]):
         else:
             await self.refuse(request)
 
-    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
+    async def refuse(self, request: Message, timer: TimerSetting | None = None) -> None:
         """Refuse a client, and name the leader if one is known."""
         text = "no leader that a majority confirms"
         error = Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=self.leader, timer=timer)

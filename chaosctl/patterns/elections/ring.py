@@ -21,7 +21,7 @@ ring. A member *leads* once its token is back, and *serves* clients once a major
 
 from typing import ClassVar
 
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, Timer
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
@@ -314,7 +314,7 @@ class RingMember(Role["RingOptions"]):
         else:
             await self.reply(request, answer)
 
-    async def refuse(self, request: Message, timer: Timer | None = None) -> None:
+    async def refuse(self, request: Message, timer: TimerSetting | None = None) -> None:
         """Refuse a client, and name the leader if one is known."""
         hint = self.leader if self.leader != self.node_id else None
         text = "no leader that a majority obeys"

@@ -27,7 +27,7 @@ import msgspec
 from chaosctl.node.backoff import Backoff, longest_wait_s
 from chaosctl.node.challenge import Challenge, Remedy
 from chaosctl.node.event import Event
-from chaosctl.node.messages import ErrorCode, Message, RpcError, Timer
+from chaosctl.node.messages import ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
@@ -193,7 +193,7 @@ class Failure(NamedTuple):
 
     text: str
     cause: str
-    timer: Timer | None
+    timer: TimerSetting | None
 
 
 class ResourceManager(Role["MessageTransactionOptions"]):

@@ -40,7 +40,7 @@ from chaosctl.node.backoff import Backoff
 from chaosctl.node.challenge import Challenge, Played, Remedy
 from chaosctl.node.database import PreparedTransaction
 from chaosctl.node.event import Event
-from chaosctl.node.messages import Error, Message, RpcError, Timer
+from chaosctl.node.messages import Error, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
@@ -106,7 +106,7 @@ class Vote(Message):
     why: str = ""
     cause: str = ""
     read_only: bool = False
-    timer: Timer | None = None
+    timer: TimerSetting | None = None
 
     caption = "vote {yes}"
 
@@ -390,7 +390,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             self.store.delete(f"commit/{transaction.gid}")
             self.emit(Ended(gid=transaction.gid))
 
-    async def abort(self, transaction: Transaction, why: str, cause: str, timer: Timer | None) -> None:
+    async def abort(self, transaction: Transaction, why: str, cause: str, timer: TimerSetting | None) -> None:
         """Decide to abort: forget the transaction, without a record."""
         transaction.state = State.ABORTED
         del self.transactions[transaction.gid]
@@ -483,7 +483,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         finally:
             self.open_branches.discard(work.gid)
 
-    async def refuse(self, work: Work, why: str, cause: str, timer: Timer | None) -> None:
+    async def refuse(self, work: Work, why: str, cause: str, timer: TimerSetting | None) -> None:
         """Vote no: nothing is changed here."""
         self.emit(VotedNo(gid=work.gid, why=why, cause=cause))
         await self.reply(work, Vote(gid=work.gid, yes=False, why=why, cause=cause, timer=timer))

@@ -24,7 +24,7 @@ from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 
 
-class Cause(NamedTuple):
+class BlamedFaults(NamedTuple):
     """The faults that may have done a harm. It has none if the harm came before all faults."""
 
     faults: tuple[FaultPeriod, ...]
@@ -38,7 +38,7 @@ class FoundHarm(NamedTuple):
     text: str
     check: str = ""
     """The failed check that forbids it, if there is one."""
-    causes: Sequence[Cause] = ()
+    causes: Sequence[BlamedFaults] = ()
     """Only forbidden harm has any. Lost writes have several if more than one fault has lost some."""
     counted_as: CountedHarm | None = None
 
@@ -104,9 +104,9 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
 
 
-def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, Cause]]:
+def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, BlamedFaults]]:
     """Return each cause of a run's failed checks once, with the first harm that it has done."""
-    causes: list[tuple[FoundHarm, Cause]] = []
+    causes: list[tuple[FoundHarm, BlamedFaults]] = []
     for harm in found_harms(run):
         for cause in harm.causes:
             if all(cause.faults != known.faults for _, known in causes):
@@ -117,14 +117,14 @@ def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, Cause]]:
     return causes
 
 
-def causes_of_metric(recording: Recording, metric: str) -> list[Cause]:
+def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
     """Return the causes of the lost writes or the stale reads, if reads show them. Other metrics have none."""
     misses = []
     if metric == "stale-reads" and (stale_read := first_stale_read(recording)):
         misses = [stale_read]
     elif metric in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
         misses = main_losses(recording)
-    return [Cause(miss.candidates, miss) for miss in misses]
+    return [BlamedFaults(miss.candidates, miss) for miss in misses]
 
 
 def may_hide_loss(run: StoredRun) -> bool:
@@ -135,27 +135,27 @@ def may_hide_loss(run: StoredRun) -> bool:
     return lost.is_lower_bound and not lost.value and bool(stale.value)
 
 
-def cause_of_check(recording: Recording, check: CheckResult) -> Cause:
+def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
     """Return the faults behind what a failed check cites, or all that may be behind it."""
     if check.has_exits:
         blamed = last_fault_before(first_exit_ns(recording) or 0, recording)
     else:
         blamed = blamed_fault(check, recording)
     if blamed:
-        return Cause(step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns))
+        return BlamedFaults(step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns))
 
     # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
     for step in recorded_steps(recording):
         if check.overdue and not step.end.has_recovered:
-            return Cause(step.faults)
+            return BlamedFaults(step.faults)
 
     seen_ns = damage_seen_ns(check, recording)
     if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
-        return Cause(())
+        return BlamedFaults(())
     faults = Phases.of(recording).faults
     if recording.info.has_real_programs and len(faults) > 1:  # We cannot follow the messages that led there.
-        return Cause(faults)
-    return Cause(tuple(excerpt_of_failure(recording, check).faults))
+        return BlamedFaults(faults)
+    return BlamedFaults(tuple(excerpt_of_failure(recording, check).faults))
 
 
 def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
@@ -178,7 +178,7 @@ def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
     return phrases
 
 
-def _causes_of_count(run: StoredRun, kind: CountedHarm, check: CheckResult) -> list[Cause]:
+def _causes_of_count(run: StoredRun, kind: CountedHarm, check: CheckResult) -> list[BlamedFaults]:
     return causes_of_metric(run.recording, kind) or [cause_of_check(run.recording, check)]
 
 

@@ -35,7 +35,7 @@ from chaosctl.analysis.verdict.blame import (
     first_exit_ns,
     last_fault_before,
 )
-from chaosctl.reports.details.harms import Cause, distinct_causes, failed_checks
+from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
 from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
@@ -217,10 +217,10 @@ def _windows_of(run: StoredRun) -> list[_Window]:
     if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
         return []
     windows = [_window_of(run, harm.check, cause) for harm, cause in distinct_causes(run)[:MAX_CAUSES]]
-    return windows or [_window_of(run, "", Cause(()))]  # Only a threshold has failed.
+    return windows or [_window_of(run, "", BlamedFaults(()))]  # Only a threshold has failed.
 
 
-def _window_of(run: StoredRun, name: str, cause: Cause) -> _Window:
+def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
     check = failed_checks(run).get(name, CheckResult(Verdict.FAIL))
     faults = Phases.of(run.recording).faults
     if cause.miss is None:

@@ -30,20 +30,20 @@ from chaosctl.reports.html.search_page import (
     Bar,
     BarChart,
     Curve,
+    CurvePoint,
     Header,
     LineChart,
-    Point,
     RunLink,
     Strip,
-    Table,
     Timelines,
+    TitledTable,
     chart_x,
     chart_y,
     render_search_page,
     round_ticks,
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
-from chaosctl.reports.searches.compare_text import Row
+from chaosctl.reports.searches.compare_text import ComparisonRow
 from chaosctl.reports.searches.range_text import axis_title
 from chaosctl.reports.wording.formatting import (
     PHASE_LABELS,
@@ -84,14 +84,16 @@ def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     links += [runs.get(number, "-") for number in range(len(columns))]
     short_rows = list(compare_text.table_rows(document, UNICODE, details=False))
     legend = compare_text.legend(document, short_rows, WORST_RUN_NOTE)
-    overview = Table("Variants", heads, [links, *_row_texts(short_rows)], legend, kind="numbers")
+    overview = TitledTable("Variants", heads, [links, *_row_texts(short_rows)], legend, kind="numbers")
 
     detailed_rows = list(compare_text.table_rows(document, UNICODE, details=True))
     legend = compare_text.legend(document, detailed_rows, compare_text.DETAILS_LEGEND)
-    details = Table("Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True)
+    details = TitledTable(
+        "Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True
+    )
 
     timelines, charts = _timelines(document), list(_metric_charts(document))
-    parts: list[BarChart | LineChart | Table | Timelines]
+    parts: list[BarChart | LineChart | TitledTable | Timelines]
     if compare_text.has_faults(document):
         parts = [timelines, *charts, overview, details]
     else:
@@ -128,7 +130,7 @@ def _has_failed(column: ColumnSummary) -> bool:
     return "fail" in verdicts or "broken" in verdicts or bool(column["died"])
 
 
-def _row_texts(rows: Iterable[Row]) -> list[tuple[str, ...]]:
+def _row_texts(rows: Iterable[ComparisonRow]) -> list[tuple[str, ...]]:
     return [(row.label, *row.texts) for row in rows]
 
 
@@ -262,7 +264,7 @@ def _line_chart(
     def y_of(value: float) -> float:
         return chart_y((value - ticks[0]) / (ticks[-1] - ticks[0]))
 
-    points_by_label: dict[str, list[Point]] = {}
+    points_by_label: dict[str, list[CurvePoint]] = {}
     for column, value in zip(columns, metric["values"], strict=True):
         label = column["label"]
         points = points_by_label.setdefault(label_text(label[:axis] + label[axis + 1 :]) or column["experiment"], [])
@@ -274,7 +276,9 @@ def _line_chart(
                 marks.append("failed")
             text = f"{_variant_label(column)}: {compare_text.spread_text(value, unit)}"
             spread_y = (y_of(value["min"]), y_of(value["max"]))
-            points.append(Point(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, ", ".join(marks), text))
+            points.append(
+                CurvePoint(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, ", ".join(marks), text)
+            )
 
     curves = [Curve.through(points, printable(label)) for label, points in points_by_label.items()]
     x_ticks = [(x, printable(text.strip('"'))) for text, x in x_of.items()]

@@ -1,6 +1,6 @@
 """index.html: one page for a results folder, which is what one opens in a CI artifact.
 
-It has an `Entry` for each experiment and search, the unexpected ones first:
+It has an `IndexEntry` for each experiment and search, the unexpected ones first:
 
     ✗ FAIL  raft-crash  (expected pass)     no write lost     downtime >= 2.10 s (plot)     availability 87 % (plot)
 
@@ -68,7 +68,7 @@ DAMAGE = (ChaosctlError, OSError, ValueError, LookupError, TypeError, Arithmetic
 
 
 @dataclass(frozen=True)
-class Entry:
+class IndexEntry:
     """The newest result of an experiment or a search. Its texts are printable, but not escaped."""
 
     headline: Headline
@@ -89,7 +89,7 @@ class Entry:
 GetPage = Callable[[Path, Sequence[Path], Callable[[], str]], Path | None]
 """Takes the file of a page, its sources and a function that renders it. Returns the file, if that may be linked."""
 
-ReadEntry = Callable[[Path, GetPage], Entry]
+ReadEntry = Callable[[Path, GetPage], IndexEntry]
 
 
 def write_index(results: Path, only: Collection[str] | None = None) -> Path | None:
@@ -151,7 +151,7 @@ def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
 
 
-def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: GetPage) -> Entry:
+def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: GetPage) -> IndexEntry:
     place = source.relative_to(results)
     try:
         entry = read(safe_join(results, *place.parts), get_page)
@@ -159,23 +159,23 @@ def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: Get
         return replace(entry, origin=origin.text) if origin else entry
     except DAMAGE as error:
         headline = Headline("broken", "! NO VERDICT", printable(place.parts[0]), "(cannot be read)")
-        return Entry(headline, "fail", printable(str(error)), printable(str(place)))
+        return IndexEntry(headline, "fail", printable(str(error)), printable(str(place)))
 
 
-def _failed_starts(results: Path) -> Iterator[Entry]:
+def _failed_starts(results: Path) -> Iterator[IndexEntry]:
     """Yield the experiments that the last command could not run. Their older runs may well have passed."""
     with suppress(BadInput):
         for name, why in read_last_command(results).errors.items():
             headline = Headline("broken", "! NO VERDICT", printable(name), "(could not run)")
             # The error of a built-in experiment begins with its file, which lies wherever chaosctl is installed.
             reason = " ".join(why.replace(f"{experiments_folder()}/", "").splitlines())
-            yield Entry(headline, "fail", printable(reason), "the last command")
+            yield IndexEntry(headline, "fail", printable(reason), "the last command")
 
 
 # Runs.
 
 
-def _run_entry(folder: Path, get_page: GetPage, earlier: Sequence[Path]) -> Entry:
+def _run_entry(folder: Path, get_page: GetPage, earlier: Sequence[Path]) -> IndexEntry:
     run = read_run(folder)
     summary = summary_of(run)
     label = f"{UNICODE.verdicts.get(summary.verdict, '!')} {summary.label}"
@@ -185,7 +185,7 @@ def _run_entry(folder: Path, get_page: GetPage, earlier: Sequence[Path]) -> Entr
     tested = f"{summary.tested}; {trends.start_text(folder)}"
     metrics = trends.of_runs(run, _of_same_file(earlier, folder))
     return _with_baseline(
-        Entry(headline, summary.tone, " ".join(summary.reasons[:1]), tested, file, metrics), run.baseline
+        IndexEntry(headline, summary.tone, " ".join(summary.reasons[:1]), tested, file, metrics), run.baseline
     )
 
 
@@ -195,7 +195,7 @@ def _of_same_file(runs: Sequence[Path], newest: Path) -> list[Path]:
     return [run for run in runs if not (own and (origin := read_origin(run)) and origin.file != own.file)]
 
 
-def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
+def _with_baseline(entry: IndexEntry, baseline: BaselineComparison | None) -> IndexEntry:
     """Let a comparison that did not pass overrule a result that is as expected."""
     if baseline is None or baseline.verdict == "pass" or not entry.is_expected:
         return entry
@@ -205,38 +205,38 @@ def _with_baseline(entry: Entry, baseline: BaselineComparison | None) -> Entry:
     return replace(entry, headline=headline, tone=tone, reason=baseline_text.reason(baseline))
 
 
-def _search_result_entry(folder: Path, get_page: GetPage) -> Entry:
+def _search_result_entry(folder: Path, get_page: GetPage) -> IndexEntry:
     source, result = search_result_file(folder), read_search_result(folder)
     assert source is not None, "`_sources` has seen it"
     assert result is not None, "`_sources` has seen its file"
     file = get_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
     headline = result.headline()
     tone = page.tone_of(headline.verdict, result.exit_code)
-    return Entry(headline, tone, printable(result.why), f"{result.command}; {trends.start_text(folder)}", file)
+    return IndexEntry(headline, tone, printable(result.why), f"{result.command}; {trends.start_text(folder)}", file)
 
 
 # Searches. Each has left the document that its `--json` prints.
 
 
-def _sweep_entry(file: Path, get_page: GetPage) -> Entry:
+def _sweep_entry(file: Path, get_page: GetPage) -> IndexEntry:
     document = _read(file, SweepDocument)
     html = get_page(file.with_suffix(".html"), [file], lambda: sweep_page(document, failed_runs(document, file.parent)))
     headline = sweep_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"{file.stem}; {sweep_text.tested_line(document)}"
-    return Entry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
+    return IndexEntry(headline, tone, " ".join(sweep_text.summary(document)), tested, html, trends.of_sweep(document))
 
 
-def _verify_entry(file: Path, get_page: GetPage) -> Entry:
+def _verify_entry(file: Path, get_page: GetPage) -> IndexEntry:
     document = _read(file, VerifyDocument)
     html = get_page(file.with_suffix(".html"), [file], lambda: verify_page(document, file.parent))
     headline = verify_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
     tested = f"verify; {verify_text.tested_line(document)}"
-    return Entry(headline, tone, " ".join(verify_text.summary(document)), tested, html)
+    return IndexEntry(headline, tone, " ".join(verify_text.summary(document)), tested, html)
 
 
-def _compare_entry(file: Path, get_page: GetPage) -> Entry:
+def _compare_entry(file: Path, get_page: GetPage) -> IndexEntry:
     document = _read(file, CompareDocument)
     html = get_page(file.with_suffix(".html"), [file], lambda: compare_page(document, {}))
     headline = compare_text.headline(document, UNICODE)
@@ -244,7 +244,7 @@ def _compare_entry(file: Path, get_page: GetPage) -> Entry:
     answer, notes = compare_answer.sentences(document), list(compare_text.column_notes(document))
     reason = next(iter(notes + answer if document["exit_code"] else answer + notes), "")
     tested = f"compare; {trends.start_text(file.parent)}"
-    return Entry(headline, tone, reason, tested, html, trends.of_comparison(document))
+    return IndexEntry(headline, tone, reason, tested, html, trends.of_comparison(document))
 
 
 def _newest_comparisons(folder: Path) -> Iterator[Path]:

@@ -64,7 +64,7 @@ FAULT_FILL = "#b39ddb"
 
 
 @dataclass(frozen=True)
-class Bar:
+class OperationBar:
     """One operation. `begin` and `end` are the positions of its two rows on the axis."""
 
     begin: int
@@ -89,11 +89,11 @@ class FaultSpan(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Picture:
+class LaneDrawing:
     """The content of a drawing: bars by client, faults, the time of each row, and legend lines."""
 
     title: str
-    lanes: dict[str, list[Bar]]
+    lanes: dict[str, list[OperationBar]]
     faults: list[FaultSpan]
     times_ns: list[int]
     legend: list[str]
@@ -101,7 +101,7 @@ class Picture:
     def row_xs(self) -> list[int]:
         """Return the x coordinate of each row and of the right edge, spaced so that every label fits its bar."""
         edge = len(self.times_ns)
-        bars_by_end: defaultdict[int, list[Bar]] = defaultdict(list)
+        bars_by_end: defaultdict[int, list[OperationBar]] = defaultdict(list)
         for bar in chain.from_iterable(self.lanes.values()):
             bars_by_end[edge if bar.end is None else bar.end].append(bar)
         xs = [LEFT]
@@ -114,7 +114,7 @@ class Picture:
 # What to draw.
 
 
-def picture_of(recording: Recording, contradiction: Counterexample) -> Picture:
+def picture_of(recording: Recording, contradiction: Counterexample) -> LaneDrawing:
     """Select and label the operations that show a contradiction."""
     calls = _select_calls(list(_calls_until_contradiction(recording, contradiction)), contradiction)
     # The drawn rows get the positions 0, 1, 2, ... on the axis, so that the rows that are left out leave no gaps.
@@ -122,12 +122,12 @@ def picture_of(recording: Recording, contradiction: Counterexample) -> Picture:
     positions = {index: position for position, index in enumerate(sorted(rows))}
     times_ns = [rows[index].time for index in positions]
 
-    lanes: dict[str, list[Bar]] = {}
+    lanes: dict[str, list[OperationBar]] = {}
     for call in calls:
         client = call.invoked.client or f"process {call.invoked.process}"
         lanes.setdefault(client, []).append(_bar_of(call, contradiction, positions))
 
-    return Picture(
+    return LaneDrawing(
         title=f"Operations on {contradiction.key}: no order explains the one in red",
         lanes=lanes,
         faults=list(_fault_spans(recording, times_ns)),
@@ -136,7 +136,7 @@ def picture_of(recording: Recording, contradiction: Counterexample) -> Picture:
     )
 
 
-def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]) -> Bar:
+def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]) -> OperationBar:
     """Return the bar of a call. `positions` maps a row's index in the history to its position on the axis."""
     begin = positions[call.invoked.index]
     end = positions[call.last.index] if call.last.type == "ok" else None
@@ -144,8 +144,8 @@ def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]
     role = _role(call.invoked, contradiction)
     for number, effect in enumerate(contradiction.order, 1):
         if effect.operation == call.invoked.index:
-            return Bar(begin, end, f"{number}. {text}", role, f"{text} leaves {effect.state}")
-    return Bar(begin, end, text, role, f"{text}, not in the last order that worked")
+            return OperationBar(begin, end, f"{number}. {text}", role, f"{text} leaves {effect.state}")
+    return OperationBar(begin, end, text, role, f"{text}, not in the last order that worked")
 
 
 def _legend(contradiction: Counterexample) -> Iterator[str]:
@@ -217,7 +217,7 @@ def _without_key(value: object, key: str) -> object:
 # The SVG.
 
 
-def draw(picture: Picture) -> str:
+def draw(picture: LaneDrawing) -> str:
     """Return the picture as SVG."""
     xs = picture.row_xs()
     width = max(MIN_WIDTH, xs[-1] + MIN_ROW_GAP)
@@ -237,7 +237,7 @@ def draw(picture: Picture) -> str:
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
-def _draw_faults(picture: Picture, xs: list[int], bottom: int) -> Iterator[str]:
+def _draw_faults(picture: LaneDrawing, xs: list[int], bottom: int) -> Iterator[str]:
     top = TOP - 22  # Room for the name above the first lane.
     for name, begin, end in picture.faults:
         left, right = xs[begin], xs[end]
@@ -248,7 +248,7 @@ def _draw_faults(picture: Picture, xs: list[int], bottom: int) -> Iterator[str]:
         yield _svg_text(left + 4, top + 12, name, limit=MAX_LABEL_CHARS, colour="#4527a0")
 
 
-def _draw_lanes(picture: Picture, xs: list[int], width: int) -> Iterator[str]:
+def _draw_lanes(picture: LaneDrawing, xs: list[int], width: int) -> Iterator[str]:
     for number, (client, bars) in enumerate(picture.lanes.items()):
         top = TOP + LANE_HEIGHT * number
         middle = top + LANE_HEIGHT // 2
@@ -257,7 +257,7 @@ def _draw_lanes(picture: Picture, xs: list[int], width: int) -> Iterator[str]:
         yield from (_draw_bar(bar, top, xs) for bar in bars)
 
 
-def _draw_bar(bar: Bar, y: int, xs: list[int]) -> str:
+def _draw_bar(bar: OperationBar, y: int, xs: list[int]) -> str:
     left = xs[bar.begin] + 2
     right = xs[-1 if bar.end is None else bar.end] - 2
     fill, ink = BAR_COLOURS[bar.role]
@@ -270,7 +270,7 @@ def _draw_bar(bar: Bar, y: int, xs: list[int]) -> str:
     )
 
 
-def _draw_axis(picture: Picture, xs: list[int], bottom: int) -> Iterator[str]:
+def _draw_axis(picture: LaneDrawing, xs: list[int], bottom: int) -> Iterator[str]:
     """Yield time labels, skipping those that would overlap."""
     first_free_x = 0
     for x, time_ns in zip(xs, picture.times_ns, strict=False):

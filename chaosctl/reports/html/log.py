@@ -31,8 +31,8 @@ from chaosctl.reports.sequence.threads import (
     Delivered,
     Emitted,
     Entry,
-    Sent,
     Thread,
+    TracedMessage,
     entries_between,
     work_id,
 )
@@ -56,7 +56,7 @@ class Part(NamedTuple):
     steps: Sequence[Step]
 
 
-class Log(NamedTuple):
+class StepLog(NamedTuple):
     """The steps of a run. `diagram` has their lifelines."""
 
     diagram: Diagram
@@ -65,7 +65,7 @@ class Log(NamedTuple):
     """The request and the answer of each operation that the reader can click, where the parts lack them."""
 
 
-def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> Log:
+def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
     """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
     records = list(islice(rows_in_order(recording), MAX_RECORDS + 1))
     excerpts = [_Excerpt(None, records)] if len(records) <= MAX_RECORDS else _excerpts(recording, times_ns)
@@ -81,7 +81,7 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
         outside = _steps_within(names, outside)
     lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in names]
     diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
-    return Log(diagram, parts, outside)
+    return StepLog(diagram, parts, outside)
 
 
 def _rows_outside(excerpts: Sequence["_Excerpt"], calls: Sequence[Call]) -> list[Operation]:
@@ -186,13 +186,13 @@ class _Steps:
         messages = []
         operation_by_id = {}
         for entry in entries:
-            if isinstance(entry, Sent):
+            if isinstance(entry, TracedMessage):
                 messages.append(entry)
             elif isinstance(entry, Operation) and entry.type == "invoke":
                 operation_by_id[str(entry.value)] = entry.index
 
-        self._requests: dict[Thread, Sent] = {}
-        self._replies: dict[Thread, Sent] = {}
+        self._requests: dict[Thread, TracedMessage] = {}
+        self._replies: dict[Thread, TracedMessage] = {}
         self._by_exchange: dict[tuple[int, int], int] = {}
         for message in messages:
             row = message.row
@@ -209,7 +209,7 @@ class _Steps:
         match entry:
             case Operation() if entry.index in self._calls:
                 yield self._of_operation(entry)
-            case Sent() if self._is_drawn(entry):
+            case TracedMessage() if self._is_drawn(entry):
                 yield self._of_message(entry)
             case Delivered(time_ns=time_ns, message=message) if self._is_drawn(message):
                 is_duplicate = time_ns != message.delivered_ns
@@ -240,12 +240,12 @@ class _Steps:
             return replace(arrow, time_ns=sent_ns, senders=(sender,), receivers=(CLIENT,), is_answer=True)
         return Note(time_ns=row.time, lifelines=(CLIENT,), text=words, operation=index)
 
-    def _is_drawn(self, message: Sent) -> bool:
+    def _is_drawn(self, message: TracedMessage) -> bool:
         row = message.row
         is_of_operation = row.process in self._clients or (row.dest in self._clients and not message.lost_because)
         return row.process != row.dest and not is_of_operation
 
-    def _of_message(self, message: Sent) -> Arrow:
+    def _of_message(self, message: TracedMessage) -> Arrow:
         row = message.row
         receiver = CLIENT if row.dest in self._clients else row.dest
         is_of_application = row.connection > 0
@@ -279,7 +279,7 @@ class _Steps:
             )
 
 
-def _with_fate(arrow: Arrow, message: Sent) -> Arrow:
+def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
     if message.lost_because:
         return replace(arrow, lost=frozenset(arrow.receivers))
     if message.delivered_ns is None:  # The run or the excerpt ends first.

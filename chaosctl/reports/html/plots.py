@@ -135,7 +135,7 @@ class PointGroup:
     result: str
     label: str
     count: int
-    drawn: list["Point"]
+    drawn: list["PlotPoint"]
 
 
 @dataclass(frozen=True)
@@ -158,11 +158,11 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     calls = workload_calls(recording)
     axis = _LatencyAxis.around(calls)
 
-    by_result: defaultdict[str, list[Point]] = defaultdict(list)
+    by_result: defaultdict[str, list[PlotPoint]] = defaultdict(list)
     for call in calls:
         result = _result_of(call, demand_of(recording))
         y = NOT_SENT_Y if result == "not-sent" else axis.y(call.latency_ns)
-        by_result[result].append(Point(scale.x(call.due_ns), y, call))
+        by_result[result].append(PlotPoint(scale.x(call.due_ns), y, call))
     by_result["lost"] = list(_lost_points(run, scale, axis))
 
     groups = [
@@ -179,7 +179,7 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     return LatencyPlot(groups, ticks, timeout_y)
 
 
-class Point(NamedTuple):
+class PlotPoint(NamedTuple):
     """An operation in the plot. `text` is its tooltip."""
 
     x: float
@@ -242,7 +242,7 @@ def _result_of(call: Call, demand: Demand) -> str:
     return "starting" if demand.is_left_out(call) else demand.result_of(call)
 
 
-def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[Point]:
+def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[PlotPoint]:
     """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
     measured = overall_value(run, "lost-writes")
     if measured is None or not measured.value:
@@ -250,13 +250,13 @@ def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[P
     calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
     for write in sorted(lost_writes(run.recording).writes, key=lambda write: (write.time_ns, write.row_index or 0)):
         if write.row_index is None:
-            yield Point(scale.x(write.time_ns), TOP_Y, None)
+            yield PlotPoint(scale.x(write.time_ns), TOP_Y, None)
         else:
             call = calls_by_row[write.row_index]
-            yield Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
+            yield PlotPoint(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
 
 
-def _thin_out(points: list[Point]) -> list[Point]:
+def _thin_out(points: list[PlotPoint]) -> list[PlotPoint]:
     """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
     remaining = points
     cell_size = FIRST_CELL_SIZE

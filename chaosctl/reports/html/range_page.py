@@ -11,12 +11,12 @@ from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
     BarChart,
     Curve,
+    CurvePoint,
     Header,
     LineChart,
-    Point,
     RunLink,
-    Table,
     Timelines,
+    TitledTable,
     chart_x,
     chart_y,
     render_search_page,
@@ -54,10 +54,10 @@ def range_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     rows: list[list[str | RunLink]] = [[*row, link] for row, link in zip(texts, links, strict=True)]
     note = f"{range_text.table_legend(document)} {WORST_RUN_NOTE}"
 
-    parts: list[BarChart | LineChart | Table | Timelines] = [
+    parts: list[BarChart | LineChart | TitledTable | Timelines] = [
         _chart(plot, document, "" if number else CHART_NOTE) for number, plot in enumerate(range_text.plots(document))
     ]
-    parts.append(Table("Values", [*heads, "worst run"], rows, note, kind="numbers"))
+    parts.append(TitledTable("Values", [*heads, "worst run"], rows, note, kind="numbers"))
     return render_search_page("comparison", header, parts)
 
 
@@ -75,7 +75,7 @@ def _chart(plot: Plot, document: CompareDocument, note: str) -> LineChart:
         text = f"{printable(range_answer.value_text(each))}: {compare_text.spread_text(value, plot.unit)}"
         spread_y = (y_of(value["min"]), y_of(value["max"]))
         mark = "≥" if value["at_least"] else ""
-        points.append(Point(x_of[each["text"]], y_of(value["median"]), spread_y, mark, text))
+        points.append(CurvePoint(x_of[each["text"]], y_of(value["median"]), spread_y, mark, text))
     x_ticks = range_text.spaced_ticks(document, LAST_X - FIRST_X, CHAR_WIDTH)
     return LineChart(
         plot.title,

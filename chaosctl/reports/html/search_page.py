@@ -3,7 +3,7 @@
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.
 
-A page is a `Header` and a list of parts: a `Table`, a `BarChart`, a `LineChart`, or `Timelines`.
+A page is a `Header` and a list of parts: a `TitledTable`, a `BarChart`, a `LineChart`, or `Timelines`.
 templates/search.html.j2 draws each part according to its `kind`. A part without rows is left out, and one with
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
@@ -50,7 +50,7 @@ class Header:
 
 
 @dataclass(frozen=True)
-class Table:
+class TitledTable:
     """A titled table. A row with a single cell is a section heading. `commands` may have a command for each row."""
 
     title: str
@@ -116,7 +116,7 @@ class LineChart:
 
 
 @dataclass(frozen=True)
-class Point:
+class CurvePoint:
     """A median on a curve, and the range of its seeds. `mark` is written beside it, and `text` is its tooltip."""
 
     x: float
@@ -154,10 +154,10 @@ class Curve:
 
     label: str
     path: str
-    points: Sequence[Point] = ()
+    points: Sequence[CurvePoint] = ()
 
     @classmethod
-    def through(cls, points: Sequence[Point], label: str) -> "Curve":
+    def through(cls, points: Sequence[CurvePoint], label: str) -> "Curve":
         if not points:
             return cls(f"{label} (not measured)", "")
         path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
@@ -165,7 +165,10 @@ class Curve:
 
 
 def render_search_page(
-    search_name: str, header: Header, parts: list[BarChart | LineChart | Table | Timelines], failed: Sequence[str] = ()
+    search_name: str,
+    header: Header,
+    parts: list[BarChart | LineChart | TitledTable | Timelines],
+    failed: Sequence[str] = (),
 ) -> str:
     """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]

@@ -25,9 +25,9 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import CLIENT, RequestFlow
-from chaosctl.reports.html.log import Log, log_of
+from chaosctl.reports.html.log import StepLog, log_of
 from chaosctl.reports.html.states import NO_STATES, states_at, transaction_of
-from chaosctl.reports.sequence.diagram import Diagram, Row
+from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.steps import Arrow, Note, Step
@@ -108,7 +108,7 @@ def _rows_with_folds(diagram: Diagram, run: StoredRun | None) -> Iterator[Json]:
         yield drawn
 
 
-def _rows_of_log(log: Log, run: StoredRun) -> Iterator[Json]:
+def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[Json]:
     for part in log.parts:
         if part.gap_before_ns:
             yield _beyond_the_page(run, *part.gap_before_ns)
@@ -116,7 +116,7 @@ def _rows_of_log(log: Log, run: StoredRun) -> Iterator[Json]:
     yield from (row | {"is_outside": True} for row in _rows_of_steps(log, log.outside))
 
 
-def _rows_of_steps(log: Log, steps: Sequence[Step]) -> Iterator[Json]:
+def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[Json]:
     if steps:
         # A row asks every fault and term for the statuses, and a long run has thousands.
         start_ns, end_ns = steps[0].time_ns, steps[-1].time_ns
@@ -132,7 +132,7 @@ def _beyond_the_page(run: StoredRun | None, start_ns: int, end_ns: int) -> Json:
     return {"kind": "gap", "time_ns": start_ns, "until_ns": end_ns, "text": text, "command": command}
 
 
-def _row(row: Row, diagram: Diagram) -> Json:
+def _row(row: DiagramRow, diagram: Diagram) -> Json:
     step = row.step
     position = {name: number for number, (name, _) in enumerate(diagram.lifelines)}
     optional: Json = {

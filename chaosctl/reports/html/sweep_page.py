@@ -16,7 +16,7 @@ from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
     Header,
     RunLink,
-    Table,
+    TitledTable,
     render_search_page,
     write_run_page,
 )
@@ -37,7 +37,9 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         lines=[*sweep_text.summary(document), *sweep_text.coverage(document)],
         tested=sweep_text.tested_line(document),
     )
-    worst = Table("Single run", heads=(), rows=[] if document["groups"] else list(runs.items()), note=WORST_RUN_NOTE)
+    worst = TitledTable(
+        "Single run", heads=(), rows=[] if document["groups"] else list(runs.items()), note=WORST_RUN_NOTE
+    )
     tables = [*failure_tables(document, runs), worst, undecided_table(document), *_metric_tables(document)]
     return render_search_page("exploration" if document["swarm"] else "sweep", header, [*tables])
 
@@ -49,7 +51,7 @@ def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, Ru
     return {checks: write_run_page(run, search_folder) for checks, run in kept.items() if run}
 
 
-def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iterator[Table]:
+def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iterator[TitledTable]:
     rows = []
     commands: list[tuple[str, str]] = []
     for group in document["groups"]:
@@ -59,18 +61,18 @@ def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iter
         reason = printable(" ".join([group["why"], *group["details"]]))
         rows.append((printable(checks), count, sweep_text.seed_list(group), link, reason))
         commands += sweep_text.next_commands(document, group).items()
-    yield Table("Failures", ("failed checks", "number", "seeds or fault", "report", "reason"), rows)
-    yield Table("Commands", (), commands)
+    yield TitledTable("Failures", ("failed checks", "number", "seeds or fault", "report", "reason"), rows)
+    yield TitledTable("Commands", (), commands)
 
 
-def undecided_table(document: SweepDocument) -> Table:
+def undecided_table(document: SweepDocument) -> TitledTable:
     groups = document["broken"] + document["unknown"]
     rows = [(f"{group['count']:,}", sweep_text.seed_list(group), printable(group["why"])) for group in groups]
     rows += [("1", printable(seed), printable(why)) for seed, why in document["died"].items()]
-    return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
+    return TitledTable("Seeds without a verdict", ("number", "seeds", "reason"), rows)
 
 
-def _metric_tables(document: SweepDocument) -> Iterator[Table]:
+def _metric_tables(document: SweepDocument) -> Iterator[TitledTable]:
     """Yield the spread of the main metrics, and that of the others."""
     metrics = document["metrics"]
     main_keys = sweep_text.main_metrics(metrics)
@@ -78,4 +80,4 @@ def _metric_tables(document: SweepDocument) -> Iterator[Table]:
     for title, keys in (("Metrics: spread over the seeds", main_keys), ("More metrics", other_keys)):
         heads, *rows = sweep_text.metric_rows(metrics, keys)
         note = sweep_text.metrics_note(document, keys)
-        yield Table(title, heads, rows, note, "numbers", is_folded=keys is other_keys)
+        yield TitledTable(title, heads, rows, note, "numbers", is_folded=keys is other_keys)

@@ -21,7 +21,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, read_results
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.searches import sweep_text
-from chaosctl.reports.summary.rows import Row
+from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.formatting import format_rounded, scope_label, with_bounds
 from chaosctl.support.errors import BadInput
@@ -36,7 +36,7 @@ MAX_RUNS = 30
 WIDTH, HEIGHT, MARGIN = 120, 36, 5
 
 
-class Sample(NamedTuple):
+class TrendSample(NamedTuple):
     """A value, and where it comes from. It is None if it was not measured."""
 
     label: str
@@ -61,11 +61,11 @@ class Sample(NamedTuple):
 class Trend:
     """One cell: the row that is printed, and the samples that are plotted."""
 
-    row: Row
+    row: SummaryRow
     unit: str = ""
-    samples: Sequence[Sample] = ()
+    samples: Sequence[TrendSample] = ()
 
-    def points(self) -> Iterator[tuple[float, float, Sample]]:
+    def points(self) -> Iterator[tuple[float, float, TrendSample]]:
         """Yield the x and y of each sample. One without a value is at half height."""
         values = [sample.value for sample in self.samples if sample.value is not None]
         low, high = min([0, *values]), max([1 if self.unit == "share" else 0, *values])
@@ -94,10 +94,12 @@ def of_sweep(document: SweepDocument) -> list[Trend]:
     for name in (each for each in PLOTTED if f"{each}/all" in document["metrics"]):
         spread = document["metrics"][f"{name}/all"]
         lower, upper = spread.get("at_least", ()), spread.get("upper_bounds", {})
-        samples = {at: Sample(at, spread[at], at in lower, upper_bound=upper.get(at, 0)) for at in sweep_text.QUANTILES}
+        samples = {
+            at: TrendSample(at, spread[at], at in lower, upper_bound=upper.get(at, 0)) for at in sweep_text.QUANTILES
+        }
         note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
         scope = scope_label(name, is_closed_loop=document["is_closed_loop"])
-        row = Row(name, samples["median"].text(spread["unit"]), f"{scope}; {note}")
+        row = SummaryRow(name, samples["median"].text(spread["unit"]), f"{scope}; {note}")
         trends.append(Trend(row, spread["unit"], list(samples.values())))
     return trends
 
@@ -113,11 +115,13 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
             median, is_lower_bound = (value["median"], value["at_least"]) if value else (None, False)
             upper_bound = value["upper_bound"] if value else 0
             is_disturbed = bool(column["disturbed"]) and depends_on_time(name)
-            samples.append(Sample(label, median, is_lower_bound, is_disturbed, column["exit_code"] != 0, upper_bound))
+            samples.append(
+                TrendSample(label, median, is_lower_bound, is_disturbed, column["exit_code"] != 0, upper_bound)
+            )
         word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
         worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
         scope = scope_label(name, is_closed_loop=document["columns"][samples.index(worst)]["is_closed_loop"])
-        row = Row(name, worst.text(rows[name]["unit"]), f"{scope}; {word} median: {worst.label}")
+        row = SummaryRow(name, worst.text(rows[name]["unit"]), f"{scope}; {word} median: {worst.label}")
         trends.append(Trend(row, rows[name]["unit"], samples))
     return trends
 
@@ -134,12 +138,14 @@ def _results_or_nothing(folder: Path) -> tuple[VerdictDocument | None, RunMetric
         return None, None
 
 
-def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> Sample:
+def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> TrendSample:
     phase = "faults" if name == "availability" else "all"  # As in its row.
     measured = metrics.find(name, phase=phase) or metrics.find(name) if metrics else None
     is_unexpected = verdict is None or not verdict.as_expected
     label = f"{printable(folder.name)}, {verdict.verdict if verdict else 'no verdict'}"
     if measured is None or measured.value is None or not math.isfinite(measured.value):
-        return Sample(label, is_unexpected=is_unexpected)
+        return TrendSample(label, is_unexpected=is_unexpected)
     is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(name)
-    return Sample(label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected, measured.upper_bound)
+    return TrendSample(
+        label, measured.value, measured.is_lower_bound, is_disturbed, is_unexpected, measured.upper_bound
+    )

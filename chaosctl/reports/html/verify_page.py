@@ -6,7 +6,7 @@ from pathlib import Path
 
 from chaosctl.analysis.history.files.run_lookup import runs_of
 from chaosctl.analysis.history.files.search_documents import VerifyDocument
-from chaosctl.reports.html.search_page import Header, Table, render_search_page, write_run_page
+from chaosctl.reports.html.search_page import Header, TitledTable, render_search_page, write_run_page
 from chaosctl.reports.html.sweep_page import failed_runs, failure_tables, undecided_table
 from chaosctl.reports.searches import verify_text
 from chaosctl.reports.wording.symbols import UNICODE
@@ -25,21 +25,21 @@ def verify_page(document: VerifyDocument, folder: Path) -> str:
     return render_search_page("verify", header, [*_tables(document, folder)])
 
 
-def _tables(document: VerifyDocument, folder: Path) -> Iterator[Table]:
+def _tables(document: VerifyDocument, folder: Path) -> Iterator[TitledTable]:
     if violation := document["counterexample"]:
         runs = [run for run in runs_of(folder.parent) if run.name == Path(violation["run"]).name]
         checks = printable(", ".join(violation["violates"]))
         rows = [(checks, replace(write_run_page(run, folder), text="diagram and evidence")) for run in runs]
-        yield Table("Counterexample", ("failed checks", "report"), rows)
-        yield Table("Steps", (), list(verify_text.step_rows(violation)))
+        yield TitledTable("Counterexample", ("failed checks", "report"), rows)
+        yield TitledTable("Steps", (), list(verify_text.step_rows(violation)))
         commands = verify_text.next_commands(violation)
-        yield Table("Next", (), list(commands.items()))
+        yield TitledTable("Next", (), list(commands.items()))
     elif verify_text.shows_bounds(document):
         headings, *bounds = verify_text.bounds_table(document)
-        yield Table("Finished bounds", headings, bounds, kind="numbers")
-        yield Table("What they cover", (), list(verify_text.coverage_rows(document)))
+        yield TitledTable("Finished bounds", headings, bounds, kind="numbers")
+        yield TitledTable("What they cover", (), list(verify_text.coverage_rows(document)))
     if table := document.get("table"):
-        yield Table("Next", (), [("For a pass", verify_text.TABLE_ADVICE)], commands=[table])
+        yield TitledTable("Next", (), [("For a pass", verify_text.TABLE_ADVICE)], commands=[table])
     if swarm := document["swarm"]:
         yield from failure_tables(swarm, failed_runs(swarm, folder))
         yield undecided_table(swarm)

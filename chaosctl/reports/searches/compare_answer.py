@@ -80,7 +80,7 @@ WORDINGS = {
 """By metric, what the first variant did, and the short form for the second. Other metrics appear by their names."""
 
 
-class Side(NamedTuple):
+class ComparedVariant(NamedTuple):
     """One of the two variants of a difference. `name` is the part of its label that the other one lacks."""
 
     name: LabelPart
@@ -92,8 +92,8 @@ class Contrast(NamedTuple):
     """A `Difference` with all that its sentence needs. `setting` is what both labels have."""
 
     metric: ComparedMetric
-    higher: Side
-    lower: Side
+    higher: ComparedVariant
+    lower: ComparedVariant
     setting: list[LabelPart]
 
     @classmethod
@@ -106,9 +106,9 @@ class Contrast(NamedTuple):
         parts = list(zip(higher["label"], lower["label"], strict=True))
         names = next((pair for pair in parts if pair[0] != pair[1]), parts[0])
         setting = [ours for ours, theirs in parts if ours == theirs]
-        return cls(metric, Side(names[0], higher, high), Side(names[1], lower, low), setting)
+        return cls(metric, ComparedVariant(names[0], higher, high), ComparedVariant(names[1], lower, low), setting)
 
-    def sides_from(self, name: LabelPart) -> tuple[Side, Side]:
+    def sides_from(self, name: LabelPart) -> tuple[ComparedVariant, ComparedVariant]:
         """Return both sides, first the one with this name."""
         return (self.higher, self.lower) if self.higher.name == name else (self.lower, self.higher)
 
@@ -314,13 +314,13 @@ class _Narrator:
             f"{first}{comma} {join_nonempty(' ', deed, _scope_text(metric))}, and {second}{second_comma} {other_deed}"
         )
 
-    def _value_text(self, side: Side, metric: ComparedMetric) -> str:
+    def _value_text(self, side: ComparedVariant, metric: ComparedMetric) -> str:
         value = side.value
         unit = "" if metric["metric"] == "throughput" else metric["unit"]  # Its wording has the unit.
         coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
         return format_median(value, unit, at_least="at least") + coverage
 
-    def _name(self, side: Side) -> tuple[str, str]:
+    def _name(self, side: ComparedVariant) -> tuple[str, str]:
         """Return the name of a variant, the first time with its failure, and the comma that ends that clause."""
         name = _label_text([side.name])
         is_new = side.column not in self._introduced
@@ -330,7 +330,7 @@ class _Narrator:
         return name, ""
 
 
-def _wordings(metric: str, side: Side) -> tuple[str, str]:
+def _wordings(metric: str, side: ComparedVariant) -> tuple[str, str]:
     if metric == "availability" and side.column["is_closed_loop"]:
         return f"was available for {{}} {OF_CLIENT_TIME}", "for {}"
     return WORDINGS[metric]

@@ -78,7 +78,7 @@ DETAILS_LEGEND = (
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
 
-class Cell(NamedTuple):
+class VariantCell(NamedTuple):
     """One variant's value in one row, as text."""
 
     value: str = ""
@@ -89,14 +89,14 @@ class Cell(NamedTuple):
     """The legend explains these two, whose marks are part of `value`."""
 
 
-NOT_MEASURED = Cell("-")
+NOT_MEASURED = VariantCell("-")
 
 
-class Row(NamedTuple):
+class ComparisonRow(NamedTuple):
     """A table row. One without cells is the heading of a section."""
 
     label: str
-    cells: Sequence[Cell] = ()
+    cells: Sequence[VariantCell] = ()
     section: str | None = None
     """The label of the heading that this row is below."""
 
@@ -202,7 +202,7 @@ def column_notes(document: CompareDocument) -> Iterator[str]:
             yield f"{label}: {len(crashes)} seeds ended their worker process, first seed {seed}: {printable(reason)}"
 
 
-def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) -> str:
+def legend(document: CompareDocument, table: Sequence[ComparisonRow], last_sentence: str) -> str:
     """Explain the notation that occurs in a table."""
     cells = [cell for row in table for cell in row.cells]
     notes = []
@@ -278,12 +278,12 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
 # The rows.
 
 
-def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) -> Iterator[Row]:
+def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) -> Iterator[ComparisonRow]:
     """Yield the verdicts, then one row per metric below the heading of its phase."""
     columns = document["columns"]
-    yield Row("verdict", [verdict_cell(column) for column in columns])
+    yield ComparisonRow("verdict", [verdict_cell(column) for column in columns])
     if details or any(_verdict_counts(column).keys() != {"pass"} for column in columns):
-        yield Row("expected", [_expectation_cell(column, symbols) for column in columns])
+        yield ComparisonRow("expected", [_expectation_cell(column, symbols) for column in columns])
     if details:
         yield from _failed_check_rows(columns)
 
@@ -293,11 +293,11 @@ def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) ->
     for phase, title in PHASE_LABELS.items():
         in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]
         if in_phase:
-            yield Row(title)
+            yield ComparisonRow(title)
         for metric_slice in in_phase:
             unit, seeds = metric_slice["unit"], document["seeds"]
             cells = [_metric_cell(value, unit, seeds, details=details) for value in metric_slice["values"]]
-            yield Row(slice_label(metric_slice, columns), cells, title)
+            yield ComparisonRow(slice_label(metric_slice, columns), cells, title)
 
 
 def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
@@ -310,14 +310,14 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     return ", ".join([metric, *slices])
 
 
-def verdict_cell(column: ColumnSummary) -> Cell:
+def verdict_cell(column: ColumnSummary) -> VariantCell:
     """Show a column's verdict, or a count per verdict if the seeds disagree."""
     counts = _verdict_counts(column)
     if not counts:
         return NOT_MEASURED
     if len(counts) == 1:
-        return Cell(next(iter(counts)))
-    return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
+        return VariantCell(next(iter(counts)))
+    return VariantCell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
 
 
 def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
@@ -325,27 +325,27 @@ def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
     return {labels.get(verdict, verdict): count for verdict, count in column["verdicts"].items() if count}
 
 
-def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
+def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[ComparisonRow]:
     """Yield in how many seeds each check failed. A column in which it was never decided has "-", not 0."""
     title = "failed checks (seeds)"
     violated = dict.fromkeys(check for column in columns for check in column["violated"])
     if violated:
-        yield Row(title)
+        yield ComparisonRow(title)
     for check in violated:
         counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(printable(check), tuple(map(Cell, counts)), title)
+        yield ComparisonRow(printable(check), tuple(map(VariantCell, counts)), title)
 
 
-def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
+def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> VariantCell:
     """Show the expected verdict, and a sign if the column did not meet it."""
     verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
-    return Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
+    return VariantCell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
 
 
 # The cell of a metric.
 
 
-def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> Cell:
+def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> VariantCell:
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
@@ -354,7 +354,7 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     change = ""
     if details and "difference" in value:
         change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
-    return Cell(format_median(value, unit) + suffix, change, is_lower_bound, lacks_seeds)
+    return VariantCell(format_median(value, unit) + suffix, change, is_lower_bound, lacks_seeds)
 
 
 def spread_text(value: ColumnValue, unit: str) -> str:
@@ -423,7 +423,7 @@ def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> 
     if len(rows) > MAX_TIMELINE_ROWS or label_width + windows > width:
         return []
     lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
-    axis = timeline.ticks(timeline.Axis(windows, windows * to_ns(document["window_s"])))
+    axis = timeline.ticks(timeline.TimeAxis(windows, windows * to_ns(document["window_s"])))
     key = f"Operations over time: {symbols.levels[-1]} all served  {symbols.outage} none served"
     if any(series["kind"] == "anomaly" for series in every_series):
         key += "  x seen in some seed"
@@ -468,7 +468,7 @@ def _signs(series: Series, symbols: Symbols) -> str:
 
 
 def _table_lines(
-    rows: Sequence[Row], labels: Sequence[Sequence[LabelPart]], width: int, *, repeat_first_column: bool
+    rows: Sequence[ComparisonRow], labels: Sequence[Sequence[LabelPart]], width: int, *, repeat_first_column: bool
 ) -> Iterator[str]:
     """Yield the table in blocks that fit `width`, each below an empty line. `labels` has the label of each column.
 
@@ -490,18 +490,18 @@ def _table_lines(
     yield from ("", *_block_lines(rows, block))
 
 
-def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[Row]:
+def _header_rows(labels: Sequence[Sequence[LabelPart]]) -> Iterator[ComparisonRow]:
     """Yield a row for each setting that varies, such as `nodes`. All columns vary the same settings."""
     for number, part in enumerate(labels[0]):
         values = [label[number]["value"] if number < len(label) else "" for label in labels]
-        yield Row(printable(part["key"]), [Cell(printable(value)) for value in values])
+        yield ComparisonRow(printable(part["key"]), [VariantCell(printable(value)) for value in values])
 
 
-def _block_lines(rows: Sequence[Row], block: Sequence[int]) -> list[str]:
+def _block_lines(rows: Sequence[ComparisonRow], block: Sequence[int]) -> list[str]:
     """Return the lines of these columns. Values line up on their right, and changes on their left."""
     table = [[f"  {row.label}" if row.section else row.label] for row in rows]
     for column in block:
-        cells = [row.cells[column] if row.cells else Cell() for row in rows]
+        cells = [row.cells[column] if row.cells else VariantCell() for row in rows]
         change_width = max(len(cell.change) for cell in cells)
         for texts, cell in zip(table, cells, strict=True):
             texts.append(f"{cell.value} {cell.change:<{change_width}}" if change_width else cell.value)

@@ -14,8 +14,8 @@ from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.excerpt import Excerpt
-from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
-from chaosctl.reports.sequence.threads import Delivered, Sent, work_id
+from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
+from chaosctl.reports.sequence.threads import Delivered, TracedMessage, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -43,7 +43,7 @@ class Arrows:
         self._requests = {message.thread: message for message in excerpt.messages if self.is_request(message)}
         self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
 
-    def is_request(self, message: Sent) -> bool:
+    def is_request(self, message: TracedMessage) -> bool:
         """Return whether a message begins an operation."""
         return message.row.process in self._clients
 
@@ -51,7 +51,7 @@ class Arrows:
         """Return the step of an operation's invocation or completion."""
         thread = call.invoked.index
         is_evidence = thread in self._excerpt.evidence.calls
-        rank = Rank.ESSENTIAL if is_evidence else Rank.TURN
+        rank = StepRank.ESSENTIAL if is_evidence else StepRank.TURN
         client = self._client_at(call.invoked.node)
         if row.type == "invoke":
             arrow = Arrow(
@@ -83,7 +83,7 @@ class Arrows:
             operation=thread,
         )
 
-    def answer_before_crash(self, message: Sent) -> Operation | None:
+    def answer_before_crash(self, message: TracedMessage) -> Operation | None:
         """Return the completion that a reply brings, if its sender crashes before it arrives."""
         call = self._excerpt.calls.get(message.thread) if message.thread is not None else None
         if call is None or message is not self._replies.get(message.thread) or message.delivered_ns != call.ended_ns:
@@ -91,7 +91,7 @@ class Arrows:
         crashes = (row for row in self._crashes if message.row.process in row.targets)
         return call.completed if any(message.row.time <= row.time <= call.ended_ns for row in crashes) else None
 
-    def of_departure(self, message: Sent) -> Iterator[Arrow]:
+    def of_departure(self, message: TracedMessage) -> Iterator[Arrow]:
         """Yield the arrow of a message between nodes, or of a lost reply, which no operation shows."""
         if message.lost_because in ("loss", "cut") and message is self._replies.get(message.thread):
             client = self._client_at(message.row.process)
@@ -108,7 +108,7 @@ class Arrows:
         if (is_duplicate or _is_late(message)) and self._is_shown(message):
             arrow = self._arrow(message)
             remark = "duplicate" if is_duplicate else "arrives only now"
-            yield _with_remark(replace(arrow, rank=min(arrow.rank, Rank.CLUE)), remark, delivery.time_ns)
+            yield _with_remark(replace(arrow, rank=min(arrow.rank, StepRank.CLUE)), remark, delivery.time_ns)
 
     def _completion_words(self, row: Operation, call: Call) -> str:
         error = row.error or ()  # Our code, and then perhaps the program's own message.
@@ -134,12 +134,12 @@ class Arrows:
     def _client_at(self, node: str) -> str:
         return FAR_CLIENT if node in self._far_side else CLIENT
 
-    def _is_shown(self, message: Sent) -> bool:
+    def _is_shown(self, message: TracedMessage) -> bool:
         row = message.row
         is_between_nodes = row.process != row.dest and self._clients.isdisjoint([row.process, row.dest])
         return is_between_nodes and message in self._excerpt.actions
 
-    def _arrow(self, message: Sent) -> Arrow:
+    def _arrow(self, message: TracedMessage) -> Arrow:
         row = message.row
         arrow = Arrow(
             time_ns=row.time,
@@ -154,15 +154,15 @@ class Arrows:
         )
         return _with_fate_of(message, arrow)
 
-    def _rank(self, message: Sent) -> Rank:
+    def _rank(self, message: TracedMessage) -> StepRank:
         excerpt = self._excerpt
         if message.row.id in excerpt.evidence.messages:
-            return Rank.ESSENTIAL
+            return StepRank.ESSENTIAL
         if message.is_periodic:  # It is drawn for what it caused.
-            return Rank.REPEAT
+            return StepRank.REPEAT
         is_targeted = bool(message.faults & self._faults_at_a_type)
         is_of_evidence = message.thread in excerpt.evidence.calls
-        return Rank.CLUE if is_targeted or is_of_evidence else Rank.STEP
+        return StepRank.CLUE if is_targeted or is_of_evidence else StepRank.STEP
 
 
 def _targets_a_message_type(row: FaultRow) -> bool:
@@ -170,7 +170,7 @@ def _targets_a_message_type(row: FaultRow) -> bool:
     return row.phase == "applied" and bool(match and match.message)
 
 
-def _is_new_broadcast(message: Sent) -> bool:
+def _is_new_broadcast(message: TracedMessage) -> bool:
     """Return whether a broadcast for an operation reached a node. It is then no retry of an equal, earlier one."""
     copies = [each for each in message.round if each.row.process != each.row.dest]
     is_broadcast = len(copies) > 1 and all(each.row.process == message.row.process for each in copies)
@@ -178,14 +178,14 @@ def _is_new_broadcast(message: Sent) -> bool:
     return is_broadcast and has_arrived and (message.thread is not None or message.is_periodic)
 
 
-def _is_late(message: Sent) -> bool:
+def _is_late(message: TracedMessage) -> bool:
     if not message.faults:
         return False
     arrived_ns = message.delivered_ns or 0
     return arrived_ns - message.row.time > MIN_LATE_NS
 
 
-def _with_fate_of(message: Sent, arrow: Arrow) -> Arrow:
+def _with_fate_of(message: TracedMessage, arrow: Arrow) -> Arrow:
     """Return an arrow that arrives when this message does, or is lost like it."""
     lost = arrow.receivers if message.lost_because else ()
     return replace(arrow, arrived_ns=message.delivered_ns or 0, lost=frozenset(lost))

@@ -31,7 +31,7 @@ CAPTION = (
 )
 
 
-class Counterexample:
+class CounterexampleDiagram:
     """Draws the inputs of a run, and their effects. Raises BadInput for a damaged log."""
 
     def __init__(self, recording: Recording, inputs: Sequence[Input], evidence: Sequence[Evidence]) -> None:

@@ -17,7 +17,7 @@ from typing import Literal, NamedTuple
 
 from chaosctl.analysis.history.leadership import LeaderTerm
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.reports.sequence.steps import MAX_LOOKBACK, Arrow, Note, Rank, Step, changes_situation, condense
+from chaosctl.reports.sequence.steps import MAX_LOOKBACK, Arrow, Note, Step, StepRank, changes_situation, condense
 from chaosctl.support.text import plural
 
 ROWS = 32
@@ -34,7 +34,7 @@ State = Literal["running", "leader", "paused", "down"]
 """Of a lifeline, just after a row."""
 
 
-class Row(NamedTuple):
+class DiagramRow(NamedTuple):
     """A step, and the state of each lifeline after it."""
 
     step: Step
@@ -77,17 +77,17 @@ class Diagram:
     is_whole: bool = False
     """Whether each step gets a row of its own with all its words, whatever the limit."""
 
-    def rows(self, limit: int | None = None) -> list[Row]:
+    def rows(self, limit: int | None = None) -> list[DiagramRow]:
         """Return at most `limit` rows. By default, there is room for each essential step and a gap after it."""
         if self.is_whole:
             return self.rows_of(self.steps)
         steps = self._joined_steps
         if limit is None:
-            limit = min(2 * ROWS, max(ROWS, 2 * sum(step.rank == Rank.ESSENTIAL for step in steps)))
+            limit = min(2 * ROWS, max(ROWS, 2 * sum(step.rank == StepRank.ESSENTIAL for step in steps)))
         kept = self._most_important(limit)
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
         hidden_arrows = last_kept = 0
-        rows: list[Row] = []
+        rows: list[DiagramRow] = []
         for position, step in enumerate(steps):
             if isinstance(step, Note):
                 last_notes |= dict.fromkeys(step.lifelines, step)
@@ -103,7 +103,7 @@ class Diagram:
                 rows.append(self._row(gap, _moment_ns(steps, position), last_notes))
         return rows
 
-    def rows_of(self, steps: Sequence[Step]) -> list[Row]:
+    def rows_of(self, steps: Sequence[Step]) -> list[DiagramRow]:
         """Return a row for each of these steps, such as those that a gap stands for."""
         return [self._row(step, _moment_ns(steps, position), {}) for position, step in enumerate(steps)]
 
@@ -116,11 +116,11 @@ class Diagram:
         steps = self._joined_steps
         if len(steps) <= limit:
             return set(range(len(steps)))
-        key_positions = [position for position, step in enumerate(steps) if step.rank <= Rank.TURN] or [0]
+        key_positions = [position for position, step in enumerate(steps) if step.rank <= StepRank.TURN] or [0]
         arrows_before = [0, *accumulate(isinstance(step, Arrow) for step in steps)]
         kept: set[int] = set()
 
-        def priority(position: int) -> tuple[Rank, int, int]:
+        def priority(position: int) -> tuple[StepRank, int, int]:
             after = bisect_left(key_positions, position)
             neighbours = key_positions[max(0, after - 1) : after + 1]
             return steps[position].rank, min(abs(position - key) for key in neighbours), -position
@@ -133,14 +133,16 @@ class Diagram:
 
         ranked = sorted(range(len(steps)), key=priority)
         for position in ranked[: 4 * limit]:
-            if steps[position].rank == Rank.ESSENTIAL:
+            if steps[position].rank == StepRank.ESSENTIAL:
                 keep_if_room({position})
         parts = [self._positions_of(part) for part in self.parts]
         for part in parts:
             keep_if_room(self._with_causes(part))
         # A step that opens a new gap takes two rows. If it does not fit, one of the next few candidates still may.
         in_parts = set().union(*parts)
-        others = [position for position in ranked if position not in in_parts and steps[position].rank < Rank.REPEAT]
+        others = [
+            position for position in ranked if position not in in_parts and steps[position].rank < StepRank.REPEAT
+        ]
         for position in others[: 4 * limit]:
             keep_if_room(self._with_causes({position}))
         # A gap of one step is pointless: its mark takes as much room as the arrow that it hides.
@@ -189,9 +191,9 @@ class Diagram:
         rows = [fault.row for fault in self.faults if _is_active(fault, time_ns)]
         return {row.fault.stops_node_as for row in rows if node in row.targets and time_ns < row.resume_ns}
 
-    def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> Row:
+    def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> DiagramRow:
         states = tuple(self._state(name, time_ns, last_notes.get(name)) for name, _ in self.lifelines)
-        return Row(step, states, is_split=self.wall is not None and _is_active(self.wall.partition, time_ns))
+        return DiagramRow(step, states, is_split=self.wall is not None and _is_active(self.wall.partition, time_ns))
 
     def _state(self, node: str, time_ns: int, last: Note | None) -> State:
         states = self._stopped_as(node, time_ns)

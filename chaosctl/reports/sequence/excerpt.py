@@ -28,8 +28,8 @@ from chaosctl.reports.sequence.threads import (
     Action,
     Emitted,
     Entry,
-    Sent,
     Thread,
+    TracedMessage,
     entries_between,
     thread_of_command,
     with_causes,
@@ -105,8 +105,8 @@ class Excerpt:
     """The invocations of the writes whose acknowledgements are marked as broken."""
 
     @cached_property
-    def messages(self) -> list[Sent]:
-        return [entry for entry in self.entries if isinstance(entry, Sent)]
+    def messages(self) -> list[TracedMessage]:
+        return [entry for entry in self.entries if isinstance(entry, TracedMessage)]
 
     @cached_property
     def events(self) -> list[Emitted]:
@@ -137,7 +137,7 @@ class Excerpt:
         # An arrow to one node would suggest that the others got nothing.
         alike: set[Action] = set()
         for action in found:
-            if isinstance(action, Sent) and action.delivered_ns is not None:
+            if isinstance(action, TracedMessage) and action.delivered_ns is not None:
                 alike.update(each for each in action.round if each.thread == action.thread)
         return found | with_causes(alike - found, self.threads)
 
@@ -306,7 +306,7 @@ def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) ->
     )
 
 
-def _is_all_to_all(message: Sent) -> bool:
+def _is_all_to_all(message: TracedMessage) -> bool:
     senders = {each.row.process for each in message.round}
     return len(senders) > 1 and senders <= {each.row.dest for each in message.round}
 
@@ -314,7 +314,7 @@ def _is_all_to_all(message: Sent) -> bool:
 def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
     if action.name == "point_reached":
         return True
-    node = action.row.process if isinstance(action, Sent) else action.row.node
+    node = action.row.process if isinstance(action, TracedMessage) else action.row.node
     return node == fault.row.fired_by and action.name == fault.row.trigger
 
 
@@ -329,7 +329,7 @@ def _is_caused_from_outside(event: Emitted, side: Sequence[str]) -> bool:
     """Return whether an event happened on this side of a partition, because of a message from elsewhere."""
     if event.row.node not in side:
         return False
-    return any(isinstance(cause, Sent) and cause.row.process not in side for cause in event.causes)
+    return any(isinstance(cause, TracedMessage) and cause.row.process not in side for cause in event.causes)
 
 
 def _values(event: Emitted) -> set[str]:
@@ -652,7 +652,7 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
     return [call for call in beyond if target(call) == target(first)]
 
 
-def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[Sent]:
+def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[TracedMessage]:
     """Return the messages that are no answers, and that make their operation worth following."""
     nodes = set(recording.info.nodes)
     return [each for each in excerpt.messages if not each.request and {each.row.process, each.row.dest} <= nodes]

@@ -10,7 +10,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, Step
-from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Sent, work_id
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, TracedMessage, work_id
 from chaosctl.reports.sequence.words import words_for
 
 
@@ -51,7 +51,7 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
     """Yield actions, beginning with those whose transaction the reader most wants to see."""
     yield from excerpt.cited
     yield from excerpt.fault_targets
-    messages = [action for action in explained if isinstance(action, Sent)]
+    messages = [action for action in explained if isinstance(action, TracedMessage)]
     yield from (message for message in messages if message.lost_because)
     yield from (message for message in messages if message.faults)
 
@@ -64,5 +64,5 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
 
 
 def _explanation(info: RunInfo, action: Action) -> str:
-    explanations = info.key_messages if isinstance(action, Sent) else info.key_events
+    explanations = info.key_messages if isinstance(action, TracedMessage) else info.key_events
     return words_for("", action.fields, explanations.get(action.name, ""))

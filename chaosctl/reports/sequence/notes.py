@@ -16,7 +16,7 @@ from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.excerpt import Excerpt
-from chaosctl.reports.sequence.steps import Note, NoteKind, Rank
+from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words
 from chaosctl.reports.wording.fault_text import describe_fault
@@ -48,7 +48,7 @@ class Notes:
         if not is_of_excerpt and not excerpt.spans(row.time):
             return
 
-        rank = Rank.ESSENTIAL if is_of_excerpt else Rank.TURN
+        rank = StepRank.ESSENTIAL if is_of_excerpt else StepRank.TURN
         if row.phase == "applied":
             yield self._start_note(row, fault, rank)
         elif note := self._end_note(row, fault, rank):
@@ -60,7 +60,7 @@ class Notes:
         if row.role == RUNNER:
             if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
                 text = "exits on its own"
-                yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=Rank.ESSENTIAL)
+                yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=StepRank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
             yield Note(
                 time_ns=row.time,
@@ -73,7 +73,7 @@ class Notes:
                 transaction=work_id(self._info, row.fields),
             )
 
-    def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note:
+    def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note:
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
             events = [event.row for event in self._excerpt.events]
@@ -81,10 +81,10 @@ class Notes:
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 
         if row.fault.targets_certain_messages(fault.row) and not self._excerpt.shows_each_fault:
-            rank = Rank.REPEAT  # The arrows of these messages show the fault, provided that they get a row.
+            rank = StepRank.REPEAT  # The arrows of these messages show the fault, provided that they get a row.
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
 
-    def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: Rank) -> Note | None:
+    def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note | None:
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
@@ -101,19 +101,19 @@ class Notes:
     def _hits_only_nodes(self, fault: FaultPeriod) -> bool:
         return set(fault.row.targets).issubset(self._info.nodes)
 
-    def _event_rank(self, event: Emitted) -> Rank | None:
+    def _event_rank(self, event: Emitted) -> StepRank | None:
         """Return the rank of a node's event, or None if it is not shown."""
         row, excerpt = event.row, self._excerpt
         if row.id in excerpt.evidence.events:
-            return Rank.ESSENTIAL
+            return StepRank.ESSENTIAL
         if event not in excerpt.actions or row.event not in excerpt.shown_events:
             return None
         if event_kind(row, self._info) != "event" or event in excerpt.milestone_events:
-            return Rank.TURN
+            return StepRank.TURN
         if row.fields.get("leader") == row.node:  # The note would say "n4 follows n4".
             return None
         is_rare = self._event_counts[event.name] <= len(self._info.nodes)
-        return Rank.CLUE if is_rare else Rank.STEP
+        return StepRank.CLUE if is_rare else StepRank.STEP
 
 
 def event_kind(row: EventRow, info: RunInfo) -> NoteKind:

@@ -21,7 +21,7 @@ from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
-from chaosctl.reports.sequence.counterexample import CAPTION, Counterexample
+from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiagram
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
 from chaosctl.reports.sequence.excerpt import Excerpt, choose_excerpt, excerpt_of_operations
 from chaosctl.reports.sequence.key_steps import key_steps_of
@@ -29,8 +29,8 @@ from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, com
 from chaosctl.reports.sequence.priorities import Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
-from chaosctl.reports.sequence.steps import Note, Rank, Step
-from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent
+from chaosctl.reports.sequence.steps import Note, Step, StepRank
+from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
@@ -69,7 +69,7 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     if failed.overdue is not None:
         times_ns.append(failed.overdue.until_ns or run.recording.info.end_ns)
     text = printable(f"{name}: {failed.why}")
-    violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=Rank.ESSENTIAL)
+    violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=StepRank.ESSENTIAL)
     return replace(diagram, steps=[*diagram.steps, violation])
 
 
@@ -84,7 +84,9 @@ def _missed_thresholds(run: StoredRun) -> dict[str, CheckResult]:
 
 def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Diagram:
     recording, info = run.recording, run.recording.info
-    steps = Counterexample(recording, read_steps(run.folder, info.nodes), failed.evidence if failed else []).steps()
+    steps = CounterexampleDiagram(
+        recording, read_steps(run.folder, info.nodes), failed.evidence if failed else []
+    ).steps()
     names = [CLIENT, *info.nodes] if calls_of(recording) else info.nodes
     return Diagram(
         lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
@@ -136,7 +138,9 @@ def _operations_to_draw(recording: Recording, excerpt: Excerpt, arrows: Arrows) 
         for row in call.rows:
             rows[row.index] = row, call
     # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
-    causing = {action.thread for action in excerpt.actions if isinstance(action, Sent) and arrows.is_request(action)}
+    causing = {
+        action.thread for action in excerpt.actions if isinstance(action, TracedMessage) and arrows.is_request(action)
+    }
     for call in calls_of(recording):
         if call.invoked.index in causing:
             rows[call.invoked.index] = call.invoked, call
@@ -153,10 +157,10 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
         match entry:
             case Operation() if entry.index in undrawn:
                 steps = [arrows.of_operation(*undrawn.pop(entry.index))]
-            case Sent() if (row := arrows.answer_before_crash(entry)) and row.index in undrawn:
+            case TracedMessage() if (row := arrows.answer_before_crash(entry)) and row.index in undrawn:
                 # At its arrival, it would seem to come from a node that is down.
                 yield row, replace(arrows.of_operation(*undrawn.pop(row.index)), time_ns=entry.row.time)
-            case Sent():
+            case TracedMessage():
                 steps = arrows.of_departure(entry)
             case Delivered():
                 steps = arrows.of_arrival(entry)
@@ -185,7 +189,7 @@ def _lifelines(recording: Recording, steps: Sequence[Step], far_side: Sequence[s
     info = recording.info
     weights: Counter[str] = Counter()
     for step in steps:  # One step outweighs many of the next lower rank.
-        weights.update(dict.fromkeys(step.lifelines, 100 ** (Rank.REPEAT - step.rank)))
+        weights.update(dict.fromkeys(step.lifelines, 100 ** (StepRank.REPEAT - step.rank)))
     names = [name for name in dict.fromkeys([*info.nodes, *weights]) if name not in (CLIENT, FAR_CLIENT)]
     if len(names) > MAX_NODES:
         busiest = sorted(names, key=lambda name: -weights[name])[:MAX_NODES]

@@ -15,8 +15,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.excerpt import MAX_FAULTS, Excerpt, is_scripted
-from chaosctl.reports.sequence.steps import Note, Rank, Step
-from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Sent, Thread
+from chaosctl.reports.sequence.steps import Note, Step, StepRank
+from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Thread, TracedMessage
 
 
 class Priorities:
@@ -40,7 +40,7 @@ class Priorities:
         for step in node_faults[:max_notes]:
             yield [step]
         for _, step in reversed(self._drawn):
-            if step.rank == Rank.ESSENTIAL:
+            if step.rank == StepRank.ESSENTIAL:
                 yield [step]
         for action in self._excerpt.fault_targets:
             yield self._steps_showing([action])
@@ -123,7 +123,7 @@ class Priorities:
 
     def _operation_step(self, action: Action) -> Step | None:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
-        if action.thread is None or not isinstance(action, Sent):
+        if action.thread is None or not isinstance(action, TracedMessage):
             return None
         if action.row.process in self._clients:
             return self._operations.get(action.thread)

@@ -16,7 +16,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
 from chaosctl.reports.sequence.diagram import ROWS, Diagram, Lifeline
-from chaosctl.reports.sequence.steps import Arrow, Note, Rank, Step
+from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.wording.fault_text import describe_with_times
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME
@@ -51,7 +51,7 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
         if equal := list(series)[1:]:
             left_out.update(retry[0].attempt for retry in equal)
             text = f"{len(equal)} more {'retry' if len(equal) == 1 else 'retries'} with the same result"
-            notes.append(Note(time_ns=equal[0][0].start_ns, text=text, kind="event", rank=Rank.ESSENTIAL))
+            notes.append(Note(time_ns=equal[0][0].start_ns, text=text, kind="event", rank=StepRank.ESSENTIAL))
     return [step for step in steps if not (isinstance(step, Hop) and step.attempt in left_out)], notes
 
 
@@ -66,7 +66,7 @@ def _is_left_out(step: Hop | FaultPeriod) -> bool:
 
 def _fault_note(fault: FaultPeriod) -> Note:
     text = describe_with_times(fault, all_nodes=(), run_end_ns=END_OF_TIME)
-    return Note(time_ns=fault.start_ns, text=text, kind="fault", rank=Rank.ESSENTIAL)
+    return Note(time_ns=fault.start_ns, text=text, kind="fault", rank=StepRank.ESSENTIAL)
 
 
 def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str, str] | None:
@@ -107,9 +107,9 @@ def _remark(hop: Hop) -> str:
     return hop.fault.fault.remark(hop.fault, hop.label)
 
 
-def _rank(hop: Hop) -> Rank:
+def _rank(hop: Hop) -> StepRank:
     if hop.is_hit or hop.is_deciding:
-        return Rank.ESSENTIAL
+        return StepRank.ESSENTIAL
     if (hop.is_clue and not hop.is_read) or CLIENT in (hop.sender, hop.receiver):
-        return Rank.TURN
-    return Rank.CLUE if hop.commits or hop.is_clue else Rank.STEP
+        return StepRank.TURN
+    return StepRank.CLUE if hop.commits or hop.is_clue else StepRank.STEP

@@ -24,7 +24,7 @@ MAX_LOOKBACK = 40
 NoteKind = Literal["event", "leads", "steps-down", "fault", "pause", "recovery", "violation", "gap"]
 
 
-class Rank(IntEnum):
+class StepRank(IntEnum):
     """How much a step tells. The highest numbers are dropped first."""
 
     ESSENTIAL = 0
@@ -38,7 +38,7 @@ class Rank(IntEnum):
     """Like earlier steps."""
 
 
-MAX_ALIKE = {Rank.TURN: 4, Rank.CLUE: 6, Rank.STEP: 2}
+MAX_ALIKE = {StepRank.TURN: 4, StepRank.CLUE: 6, StepRank.STEP: 2}
 """How many steps with one topic keep their rank."""
 
 
@@ -76,7 +76,7 @@ class Arrow(_Step):
     """Whether it shows a client's request on its way. Requests may race, so their arrows keep their order."""
     times: int = 1
     """How often it was sent. `time_ns` is the first time."""
-    rank: Rank = Rank.STEP
+    rank: StepRank = StepRank.STEP
     topic: str = ""
     """Arrows with the same topic, such as a message type, repeat each other even if their labels differ."""
 
@@ -107,7 +107,7 @@ class Note(_Step):
     text: str
     kind: NoteKind = "event"
     is_evidence: bool = False
-    rank: Rank = Rank.STEP
+    rank: StepRank = StepRank.STEP
     topic: str = ""
     folded: tuple["Step", ...] = ()
     """The steps that a gap stands for."""
@@ -228,5 +228,5 @@ def _rank_repeats(steps: Sequence[Step]) -> list[Step]:
         key = step.topic, isinstance(step, Arrow) and step.is_lost_to_all
         counts[key] += 1
         is_repeat = step.topic and counts[key] > MAX_ALIKE.get(step.rank, len(steps))
-        ranked.append(replace(step, rank=Rank.REPEAT) if is_repeat else step)
+        ranked.append(replace(step, rank=StepRank.REPEAT) if is_repeat else step)
     return ranked

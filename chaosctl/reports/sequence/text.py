@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
-from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Row
+from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
@@ -61,7 +61,7 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
     return [(line if symbols is UNICODE else line.translate(TO_ASCII)).rstrip() for line in lines]
 
 
-def narrow_lines(diagram: Diagram, rows: Sequence[Row], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
+def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
     """Return a heading, and for each row its drawing without words and the lifelines below it. All have one width."""
     names = _initials([printable(name) for name, _ in diagram.lifelines])
     spacing = max(2, *map(len, names)) + 1
@@ -75,7 +75,7 @@ def narrow_lines(diagram: Diagram, rows: Sequence[Row], symbols: Symbols) -> tup
     return heading, [(text(layout.without_words(row)), text(layout.lifelines(row))) for row in rows]
 
 
-def narrow_legend(rows: Sequence[Row], symbols: Symbols) -> list[str]:
+def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
     """Explain the signs in these rows that no words beside them explain."""
     is_used = {
         "┃ leads": any("leader" in row.states for row in rows),
@@ -137,7 +137,7 @@ class _Layout:
                     line.write(column, word)
                 yield str(line)
 
-    def draw(self, row: Row) -> list[str]:
+    def draw(self, row: DiagramRow) -> list[str]:
         """Return the lines of a row."""
         step = row.step
         columns = sorted(self._columns[name] for name in step.lifelines) or [0]
@@ -150,7 +150,7 @@ class _Layout:
         line.write(label_column, f" {step.text} ")
         return [str(line)]
 
-    def without_words(self, row: Row) -> "_Line":
+    def without_words(self, row: DiagramRow) -> "_Line":
         """Return the lifelines of a row, with its arrow or the signs of its note."""
         line = self.lifelines(row)
         columns = sorted(self._columns[name] for name in row.step.lifelines)
@@ -161,7 +161,7 @@ class _Layout:
                 line.write(column, _sign_of(row.step))
         return line
 
-    def lifelines(self, row: Row) -> "_Line":
+    def lifelines(self, row: DiagramRow) -> "_Line":
         line = _Line(self._width)
         for column, state in zip(self._columns.values(), row.states, strict=True):
             line.write(column, SIGN_BY_STATUS[state])
@@ -183,7 +183,7 @@ class _Layout:
             if max(senders) > column:
                 line.write(column + 1, "✗" if name in arrow.lost else "◄")
 
-    def _with_words_beside(self, line: "_Line", row: Row, columns: Sequence[int]) -> list[str]:
+    def _with_words_beside(self, line: "_Line", row: DiagramRow, columns: Sequence[int]) -> list[str]:
         """Write the words of a row to the right of its `columns`, or to their left if only that has room."""
         words = row.step.text
         left, right = columns[0], columns[-1]

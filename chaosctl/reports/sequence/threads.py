@@ -55,23 +55,23 @@ Thread = int | None
 
 
 @dataclass(eq=False)
-class Sent:
+class TracedMessage:
     """A message, and what became of it."""
 
     row: MessageRow
     fields: dict[str, Any]
     thread: Thread
     is_periodic: bool
-    request: "Sent | None"
+    request: "TracedMessage | None"
     """The message that it answers."""
     causes: "list[Action]" = field(repr=False)
-    round: "list[Sent]" = field(repr=False)
+    round: "list[TracedMessage]" = field(repr=False)
     """It and its like: the copies of a message to several nodes, or what these nodes sent in return."""
     lost_because: str = ""
     delivered_ns: int | None = None
     faults: set[int] = field(default_factory=set)
     """The fault occurrences that affected it."""
-    sources: "list[Sent]" = field(default_factory=list, repr=False)
+    sources: "list[TracedMessage]" = field(default_factory=list, repr=False)
     """Those of its causes whose ballots it names. They are often the work of a rival."""
 
     @property
@@ -84,7 +84,7 @@ class Delivered:
     """A copy of a message arrived."""
 
     time_ns: int
-    message: Sent
+    message: TracedMessage
 
 
 @dataclass(eq=False)
@@ -107,8 +107,8 @@ class Emitted:
         return self.row.fields
 
 
-Action = Sent | Emitted
-Entry = Sent | Delivered | Emitted | FaultRow | Operation
+Action = TracedMessage | Emitted
+Entry = TracedMessage | Delivered | Emitted | FaultRow | Operation
 
 
 def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_all: bool = False) -> list[Entry]:
@@ -124,7 +124,7 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_a
         is_read = row.time >= start_ns and (len(entries) < limit or tracker.continues(row))
         if is_read and (entry := tracker.entry(row)):
             entries.append(entry)
-    _mark_periodic([entry for entry in entries if isinstance(entry, Sent)], recording.info.election_messages)
+    _mark_periodic([entry for entry in entries if isinstance(entry, TracedMessage)], recording.info.election_messages)
     return entries
 
 
@@ -137,13 +137,13 @@ def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Actio
         action = pending.pop()
         if action not in found:
             found.add(action)
-            if isinstance(action, Sent):
+            if isinstance(action, TracedMessage):
                 allowed.update(source.thread for source in action.sources)
             pending += [cause for cause in action.causes if cause.thread in allowed]
     return found
 
 
-def thread_of_command(event: Emitted, messages: Iterable[Sent]) -> Thread:
+def thread_of_command(event: Emitted, messages: Iterable[TracedMessage]) -> Thread:
     """Return the thread that first sent the command which an event names, or None if no message shows that.
 
     It need not be the thread of the event: a node often applies a command when a message about a later one arrives.
@@ -184,17 +184,17 @@ class _Tracker:
 
     def __init__(self, recording: Recording) -> None:
         self._info = recording.info
-        self._messages: dict[int, Sent] = {}  # By the ID of their row.
-        self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
-        self._by_content: dict[tuple[str, str], Sent] = {}  # The latest by sender and body.
-        self._rounds: dict[tuple[object, Thread, str], list[Sent]] = {}  # By origin, thread and type.
+        self._messages: dict[int, TracedMessage] = {}  # By the ID of their row.
+        self._requests: dict[tuple[str, int | None], TracedMessage] = {}  # By sender and msg_id.
+        self._by_content: dict[tuple[str, str], TracedMessage] = {}  # The latest by sender and body.
+        self._rounds: dict[tuple[object, Thread, str], list[TracedMessage]] = {}  # By origin, thread and type.
         self._operations: dict[str, Thread] = {}  # The latest of each client.
         self._by_work_id: dict[str, Thread] = {}
         self._written: dict[_Wake, Action] = {}  # The last row of a task.
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
         self._last_deliveries: dict[str, Delivered] = {}  # By node.
         self._event_ids: set[str] = set()
-        self._bearers: defaultdict[tuple[str, Ballot], dict[str, Sent]] = defaultdict(dict)
+        self._bearers: defaultdict[tuple[str, Ballot], dict[str, TracedMessage]] = defaultdict(dict)
         """By node and ballot, the first request of each type that the node has answered to the ballot's owner."""
 
     def continues(self, row: Row) -> bool:
@@ -218,7 +218,7 @@ class _Tracker:
                 self._bearers.clear()  # The rivals of an earlier time would take the rows that the fault needs.
         return row
 
-    def _sent(self, row: MessageRow) -> Sent:
+    def _sent(self, row: MessageRow) -> TracedMessage:
         node, fields = row.process, body_of(row)
         wake, content = self._wake_of(node, row), _content(node, fields)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
@@ -233,7 +233,7 @@ class _Tracker:
             causes = copy.causes
         else:
             causes = self._lost_copies(content) + self._causes_of(wake, thread)
-        message = Sent(row, fields, thread, is_periodic, request, causes, round_)
+        message = TracedMessage(row, fields, thread, is_periodic, request, causes, round_)
         round_.append(message)
         if request:
             self._trace_ballots(message, request)
@@ -282,7 +282,7 @@ class _Tracker:
             return _Wake(node, last.message.row.id, timer=0)
         return _Wake(node, cause=0, timer=row.time // REACTION_NS)
 
-    def _thread_of(self, wake: _Wake, fields: dict[str, Any], request: Sent | None) -> Thread:
+    def _thread_of(self, wake: _Wake, fields: dict[str, Any], request: TracedMessage | None) -> Thread:
         work = work_id(self._info, fields)
         if wake.node in self._operations:
             thread = self._operations[wake.node]
@@ -323,7 +323,7 @@ class _Tracker:
             return None
         return self._latest.get((wake.node, thread))
 
-    def _round_of(self, wake: _Wake, thread: Thread, row: MessageRow) -> list[Sent]:
+    def _round_of(self, wake: _Wake, thread: Thread, row: MessageRow) -> list[TracedMessage]:
         """Return the earlier messages of a row's round. A second message on the same link begins a new round."""
         cause = None if wake.timer else self._messages.get(wake.cause)
         origin = id(cause.round) if cause else wake
@@ -340,7 +340,7 @@ class _Tracker:
             return []
         return [each for each in equal.round if each.row.process == equal.row.process and each.lost_because]
 
-    def _trace_ballots(self, answer: Sent, request: Sent) -> None:
+    def _trace_ballots(self, answer: TracedMessage, request: TracedMessage) -> None:
         """Remember the ballots of a request, and link an answer to the earlier requests whose ballots it names."""
         node, asked = answer.row.process, _ballots(request.fields)
         for ballot in asked:
@@ -388,7 +388,7 @@ def _ballots(fields: dict[str, Any]) -> set[Ballot]:
     return {(number, node) for number, node in pairs if isinstance(number, int) and isinstance(node, str)}
 
 
-def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> None:
+def _mark_periodic(messages: list[TracedMessage], election_types: tuple[str, ...]) -> None:
     """Recognise the heartbeats of systems that do not declare them, and messages that are only sometimes one."""
     background = [message for message in messages if message.thread is None]
     rounds: defaultdict[str, set[int]] = defaultdict(set)  # By type. Copies sent within REACTION_NS are one round.

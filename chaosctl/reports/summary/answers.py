@@ -19,7 +19,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.reports.details.harms import (
-    Cause,
+    BlamedFaults,
     FoundHarm,
     causes_of_metric,
     distinct_causes,
@@ -29,7 +29,7 @@ from chaosctl.reports.details.harms import (
     ruled_out_harms,
 )
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.summary.rows import Row, row_of, threshold_on, thresholds_of
+from chaosctl.reports.summary.rows import SummaryRow, row_of, threshold_on, thresholds_of
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outages import fault_behind_downtime, further_outages, longest_outage_phrase
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
@@ -46,7 +46,7 @@ MAX_FAULTS = 3
 # Harm.
 
 
-def harm_rows(run: StoredRun) -> list[Row]:
+def harm_rows(run: StoredRun) -> list[SummaryRow]:
     """Return the harm that the run has found, each kind followed by its faults, or else the harm that it rules out."""
     results = [check.result for check in _checks(run) if is_about_consistency(check)]
     is_proven = Verdict.worst(results) is Verdict.PASS and run.recording.complete
@@ -55,28 +55,28 @@ def harm_rows(run: StoredRun) -> list[Row]:
     rows = _forbidden_harm_rows(run, [harm for harm in harms if harm.check])
     for harm in harms:
         if not harm.check:
-            rows.append(Row(CONSISTENCY, printable(harm.text), _why_tolerated(run, harm, is_proven=is_proven)))
+            rows.append(SummaryRow(CONSISTENCY, printable(harm.text), _why_tolerated(run, harm, is_proven=is_proven)))
     if may_hide_loss(run):
-        rows.append(Row(CONSISTENCY, "writes may be lost", "later writes would hide that"))
+        rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would hide that"))
 
     if is_proven:
         rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
     elif Verdict.FAIL not in results:
         result = Verdict.UNKNOWN if Verdict.UNKNOWN in results else ""
-        rows.append(Row(CONSISTENCY, "not proven", _tally(run), result))
+        rows.append(SummaryRow(CONSISTENCY, "not proven", _tally(run), result))
     return rows + _overlap_of_leaders(run)
 
 
-def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[Row]:
+def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[SummaryRow]:
     """Return a row for each harm. Harms with the same faults stand together, above those faults."""
-    texts_by_faults: dict[tuple[Row, ...], list[str]] = {}
+    texts_by_faults: dict[tuple[SummaryRow, ...], list[str]] = {}
     for harm in harms:
         fault_rows = tuple(_fault_row(run.recording, cause) for cause in harm.causes[:MAX_FAULTS])
         texts_by_faults.setdefault(fault_rows, []).append(printable(harm.text))
 
     rows = []
     for fault_rows, texts in texts_by_faults.items():
-        rows += [Row(CONSISTENCY, text, result=Verdict.FAIL) for text in texts]
+        rows += [SummaryRow(CONSISTENCY, text, result=Verdict.FAIL) for text in texts]
         rows += fault_rows
     if rows:
         rows[0] = rows[0]._replace(note=_tally(run))
@@ -96,25 +96,29 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
     return "no check failed for that"
 
 
-def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list[Row]:
+def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list[SummaryRow]:
     phrases = ruled_out_harms(run)[:MAX_RULED_OUT]
     if phrases:
-        return [Row(CONSISTENCY, printable(", ".join(phrases)), _tally(run))]
+        return [SummaryRow(CONSISTENCY, printable(", ".join(phrases)), _tally(run))]
     if has_harm:
         return []
-    return [Row(CONSISTENCY, "no violation" if has_checks else "not checked", _tally(run))]
+    return [SummaryRow(CONSISTENCY, "no violation" if has_checks else "not checked", _tally(run))]
 
 
-def _overlap_of_leaders(run: StoredRun) -> list[Row]:
+def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     """Return for how long two nodes led. In a pattern with data, its checks of that data tell whether it mattered."""
     info, overlap = run.recording.info, overall_value(run, "dual-leader-time")
     if overlap is None:
         return []
     is_election = info.workload in ("leadership", "none")
     if overlap.value and (is_election or info.has_real_programs):
-        return [Row(CONSISTENCY, f"two nodes claimed to lead for {format_measured(overlap, 's', at_least='at least')}")]
+        return [
+            SummaryRow(
+                CONSISTENCY, f"two nodes claimed to lead for {format_measured(overlap, 's', at_least='at least')}"
+            )
+        ]
     if is_election and not overlap.is_lower_bound:
-        return [Row(CONSISTENCY, "never two leaders at once")]
+        return [SummaryRow(CONSISTENCY, "never two leaders at once")]
     return []
 
 
@@ -135,26 +139,26 @@ def _tally(run: StoredRun) -> str:
 # Downtime.
 
 
-def downtime_rows(run: StoredRun) -> list[Row]:
+def downtime_rows(run: StoredRun) -> list[SummaryRow]:
     """Return the longest outage, and then what it says nothing about. Without clients, a takeover is all there is."""
     info = run.recording.info
     if info.is_counterexample:
-        return [Row(DOWNTIME, "not measured", "a counterexample has no true times")]
+        return [SummaryRow(DOWNTIME, "not measured", "a counterexample has no true times")]
     if measured := threshold_on(run, DOWNTIME) or overall_value(run, DOWNTIME):
         first = row_of(run, DOWNTIME, measured)
         value = join_nonempty(" ", first.value, longest_outage_phrase(run.recording))
-        others = [Row(DOWNTIME, printable(text), remark) for text, remark in further_outages(run.recording)]
+        others = [SummaryRow(DOWNTIME, printable(text), remark) for text, remark in further_outages(run.recording)]
         return [first._replace(value=printable(value)), *others]
 
     takeover = overall_value(run, "takeover-time")
     takeover_s = takeover.value if takeover and takeover.value else 0
     leaderless_s = max((check.leaderless_ns for check in _checks(run)), default=0) / NS_PER_S
     if leaderless_s > takeover_s:  # The metric covers only some faults of a plan.
-        return [Row(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
+        return [SummaryRow(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
     if takeover and not info.is_scripted:
         row = row_of(run, "takeover-time", takeover)
         return [row._replace(name=DOWNTIME, value=f"{row.value} until the takeover by a new leader")]
-    return [Row(DOWNTIME, "not measured", _why_not_measured(run))]
+    return [SummaryRow(DOWNTIME, "not measured", _why_not_measured(run))]
 
 
 def _why_not_measured(run: StoredRun) -> str:
@@ -170,21 +174,23 @@ def _why_not_measured(run: StoredRun) -> str:
 # Faults.
 
 
-def fault_row_without_harm(run: StoredRun) -> Row:
+def fault_row_without_harm(run: StoredRun) -> SummaryRow:
     """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
     if cut := fatal_last_power_cut(run.recording):
-        return Row(FAULT, printable(f"a power cut of {abbreviate(list(cut.nodes))} after the final reads"))
+        return SummaryRow(FAULT, printable(f"a power cut of {abbreviate(list(cut.nodes))} after the final reads"))
     if causes := distinct_causes(run):
         _harm, cause = causes[0]
         return _fault_row(run.recording, cause)
-    return _fault_row(run.recording, Cause(tuple(_behind_threshold(run))))
+    return _fault_row(run.recording, BlamedFaults(tuple(_behind_threshold(run))))
 
 
-def _fault_row(recording: Recording, cause: Cause) -> Row:
+def _fault_row(recording: Recording, cause: BlamedFaults) -> SummaryRow:
     faults = cause.faults
     if not faults:
         has_faults = bool(Phases.of(recording).faults)
-        return Row(FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected")
+        return SummaryRow(
+            FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected"
+        )
     if len(faults) > MAX_FAULTS:
         text = abbreviate(list(dict.fromkeys(fault.row.name for fault in faults)))
     else:
@@ -194,7 +200,7 @@ def _fault_row(recording: Recording, cause: Cause) -> Row:
         note = f"any or all of these {len(faults)} faults"
     elif cause.miss and all(fault.end_ns < cause.miss.write.invoked.time for fault in faults):
         note = "a guess: it had ended before the write"
-    return Row(FAULT, printable(text), note)
+    return SummaryRow(FAULT, printable(text), note)
 
 
 def _describe(recording: Recording, fault: FaultPeriod) -> str:

@@ -49,7 +49,7 @@ MIN_SERVED_SHARE = 0.5
 """If no more operations were served, even their median latency is that of failures, and the screen leaves it out."""
 
 
-class Row(NamedTuple):
+class SummaryRow(NamedTuple):
     """An answer or a metric. Its text is printable."""
 
     name: str
@@ -64,14 +64,14 @@ class Row(NamedTuple):
         return f"{self.value} ({self.note})" if self.note else self.value
 
 
-def metric_rows(run: StoredRun) -> list[Row]:
+def metric_rows(run: StoredRun) -> list[SummaryRow]:
     """Return the rows in their order."""
     rows = list(_availability(run))
     for threshold in thresholds_of(run):
         if threshold.metric != "availability" and threshold is not threshold_on(run, "downtime"):
             rows.append(row_of(run, threshold.metric, threshold))
             if threshold.unanswered:
-                rows.append(Row(printable(threshold.metric), printable(threshold.unanswered)))
+                rows.append(SummaryRow(printable(threshold.metric), printable(threshold.unanswered)))
     rows += _highlights(run)
     return [*rows, *_stable_latency(run), *_risen_latency(run), *_busiest_node(run), *_load(run)]
 
@@ -88,20 +88,20 @@ def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
     return None
 
 
-def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> Row:
+def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> SummaryRow:
     """Return the row of a value. Its remark is its threshold, else what limits its meaning, and else `note`."""
     number = number_text(run, name, measured) or "not measured"
     words = run.recording.info.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
         limits = format_bounds(measured.min, measured.max, unit_of(run, name), strict=measured.strict)
-        return Row(printable(name), value, f"threshold: {limits}", measured.result)
+        return SummaryRow(printable(name), value, f"threshold: {limits}", measured.result)
 
     if run.verdict and run.verdict.disturbance and depends_on_time(name):
         note = "disturbed"
     elif precision_s := measured.extra.get("precision_s"):
         note = f"polled, with a precision of {precision_s:.2g} s"
-    return Row(printable(name), value, printable(note))
+    return SummaryRow(printable(name), value, printable(note))
 
 
 def number_text(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, at_least: str = ">=") -> str:
@@ -130,7 +130,7 @@ def _scope(run: StoredRun, measured: MeasuredValue | ThresholdResult) -> str:
     return " ".join(words)
 
 
-def _availability(run: StoredRun) -> Iterator[Row]:
+def _availability(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield the share during faults, those of sides and regions, and each other share that has a threshold."""
     main = overall_value(run, "availability", "faults") or overall_value(run, "availability")
     shares = [main, *_unequal_sides(run), *_shares_of_regions(run)] if main else []
@@ -153,7 +153,7 @@ def _availability(run: StoredRun) -> Iterator[Row]:
             row = row._replace(value=f"{row.value} overall")
         yield row
     if default := costly_default(run):
-        yield Row("availability", default)
+        yield SummaryRow("availability", default)
 
 
 def _unequal_sides(run: StoredRun) -> list[MeasuredValue]:
@@ -184,7 +184,7 @@ def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -
     return ""
 
 
-def _highlights(run: StoredRun) -> Iterator[Row]:
+def _highlights(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield the price of the pattern and the metrics of `highlight`, unless another row has them."""
     in_answers = ["availability", "downtime", "lost-writes", "stale-reads"]
     if not run.recording.info.has_clients:
@@ -196,27 +196,27 @@ def _highlights(run: StoredRun) -> Iterator[Row]:
             yield from _unchanged_by_faults(run, name, measured)
 
 
-def _unchanged_by_faults(run: StoredRun, name: str, overall: MeasuredValue) -> Iterator[Row]:
+def _unchanged_by_faults(run: StoredRun, name: str, overall: MeasuredValue) -> Iterator[SummaryRow]:
     """Yield a row if a price is the usual one. XA blocks only if the crash falls into a window of milliseconds."""
     if name not in run.recording.info.price or unit_of(run, name) != "s" or not overall_value(run, name, "faults"):
         return
     before = overall_value(run, name, "before")
     if before and before.value and overall.value and overall.value < LATENCY_RISE * before.value:
-        yield Row(printable(name), "much as before the faults, which held up none in this run")
+        yield SummaryRow(printable(name), "much as before the faults, which held up none in this run")
 
 
-def _stable_latency(run: StoredRun) -> Iterator[Row]:
+def _stable_latency(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield how long an element of a set took to appear in all reads, by which Maelstrom rates broadcast programs."""
     if run.verdict is None or not run.recording.info.has_real_programs:
         return
     for check in run.verdict.checks.values():
         if check.stable_latency_ms:
             median_ms, longest_ms = check.stable_latency_ms
-            yield Row("stable-latency", f"{median_ms} ms", "median time until all reads have an element")
-            yield Row("stable-latency", f"{longest_ms} ms at most")
+            yield SummaryRow("stable-latency", f"{median_ms} ms", "median time until all reads have an element")
+            yield SummaryRow("stable-latency", f"{longest_ms} ms at most")
 
 
-def _risen_latency(run: StoredRun) -> Iterator[Row]:
+def _risen_latency(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield the lowest percentile of latency that rose during faults."""
     availability = overall_value(run, "availability", "faults")
     if availability and (availability.value or 0) <= MIN_SERVED_SHARE:
@@ -239,7 +239,7 @@ def _exact_latency(run: StoredRun, name: str, phase: str) -> MeasuredValue | Non
     return latency if latency and latency.value and not latency.is_lower_bound else None
 
 
-def _busiest_node(run: StoredRun) -> Iterator[Row]:
+def _busiest_node(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield the bottleneck of a simulation with `[cpu]`, unless its busy share has a row already."""
     if not run.metrics or "busy-share" in run.experiment.highlight:
         return
@@ -249,19 +249,19 @@ def _busiest_node(run: StoredRun) -> Iterator[Row]:
     busiest = max(shares, key=lambda share: share.value or 0)
     value = f"{format_rounded(busiest.value or 0, 'share')} at {printable(busiest.node)}, the busiest node"
     queue = run.metrics.find("queue-length", node=busiest.node)
-    yield Row("busy-share", value, f"its queue held up to {queue.value:.0f}" if queue else "")
+    yield SummaryRow("busy-share", value, f"its queue held up to {queue.value:.0f}" if queue else "")
 
 
-def _load(run: StoredRun) -> Iterator[Row]:
+def _load(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield what the numbers depend on besides the system, unless the file makes it plain."""
     info, availability = run.recording.info, overall_value(run, "availability")
     if availability is None:
         return
     if info.is_scripted:
-        yield Row("load", f"a script of {count_text(availability.samples, 'operation')}")
+        yield SummaryRow("load", f"a script of {count_text(availability.samples, 'operation')}")
     if info.default_rate:
-        yield Row("load", f"default rate {info.default_rate:g}/s")
+        yield SummaryRow("load", f"default rate {info.default_rate:g}/s")
     if info.workload == SINGLE_DECREE_WORKLOAD and (start_s := info.workload_options.get("start")):
-        yield Row("load", f"proposals begin at {start_s:g} s", "workload.options.start")
+        yield SummaryRow("load", f"proposals begin at {start_s:g} s", "workload.options.start")
     if info.client_kind == "pinned":
-        yield Row("load", CLIENT_KINDS["pinned"], "they never try another node")
+        yield SummaryRow("load", CLIENT_KINDS["pinned"], "they never try another node")

@@ -11,12 +11,12 @@ from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, 
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.node_faults import Crash
 from chaosctl.reports.details.aftermath import blamed_faults
-from chaosctl.reports.summary.rows import Row, number_text
+from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import to_ns
 
 
-def deployment_rows(run: StoredRun) -> list[Row]:
+def deployment_rows(run: StoredRun) -> list[SummaryRow]:
     """Return what it cost the clients that nodes were stopped cleanly, one at a time."""
     spans, nodes, fault_names = [], set(), set()
     for step, _stop in _clean_stops(run.recording):
@@ -40,7 +40,7 @@ def deployment_rows(run: StoredRun) -> list[Row]:
         longest = max(downtimes, key=lambda downtime: downtime.value or 0)
         note = "downtime " + number_text(run, "downtime", longest)
     restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
-    return [Row("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
+    return [SummaryRow("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
 
 
 def ignored_signals(recording: Recording) -> Iterator[str]:

@@ -36,7 +36,7 @@ from chaosctl.reports.summary.answers import (
     harm_rows,
 )
 from chaosctl.reports.summary.reasons import doubts_of, is_fixed, reasons_of, remarks_of
-from chaosctl.reports.summary.rows import Row, metric_rows
+from chaosctl.reports.summary.rows import SummaryRow, metric_rows
 from chaosctl.reports.summary.stops import deployment_rows
 from chaosctl.reports.timeline.by_fault import FaultTimeline, fault_timeline_of
 from chaosctl.reports.timeline.facts import Fact, facts_of
@@ -68,9 +68,9 @@ class Summary:
     """The system, the runtime and the seed."""
     description: str
 
-    answer_rows: list[Row]
+    answer_rows: list[SummaryRow]
     """Was data harmed, which fault did it, and for how long was the system down?"""
-    metrics: list[Row]
+    metrics: list[SummaryRow]
 
     reasons: list[str]
     """This and the next two are explained in `reasons.py`."""
@@ -84,21 +84,21 @@ class Summary:
     """Runs the steps up to the one that caused the failure, if `explore` has saved them."""
 
     @property
-    def rows(self) -> list[Row]:
+    def rows(self) -> list[SummaryRow]:
         return [*self.answer_rows, *self.metrics]
 
     # Each answer as a single row, for formats that have room for only one.
 
     @property
-    def consistency(self) -> Row:
+    def consistency(self) -> SummaryRow:
         return _joined([row for row in self.answer_rows if row.name == CONSISTENCY], ", ")
 
     @property
-    def downtime(self) -> Row:
+    def downtime(self) -> SummaryRow:
         return _joined([row for row in self.answer_rows if row.name == DOWNTIME], ", ")
 
     @property
-    def fault(self) -> Row | None:
+    def fault(self) -> SummaryRow | None:
         """Only a failure has this answer."""
         rows = [row for row in self.answer_rows if row.name == FAULT]
         return _joined(rows, "; ") if rows else None
@@ -194,10 +194,10 @@ def _verdict_word(run: StoredRun) -> str:
     return NO_CHECK_FAILED if is_fixed(run) else run.verdict.verdict
 
 
-def _joined(rows: list[Row], separator: str) -> Row:
+def _joined(rows: list[SummaryRow], separator: str) -> SummaryRow:
     notes = dict.fromkeys(row.note for row in rows)
     result = next((row.result for row in rows if row.result), "")
-    return Row(rows[0].name, separator.join(row.value for row in rows), join_nonempty("; ", *notes), result)
+    return SummaryRow(rows[0].name, separator.join(row.value for row in rows), join_nonempty("; ", *notes), result)
 
 
 def _brief_limits(recording: Recording) -> Iterable[str]:

@@ -35,7 +35,7 @@ MIN_TICK_COLUMNS = 10
 """The least distance between two labels of the time axis."""
 
 
-class Row(msgspec.Struct, frozen=True):
+class TimelineRow(msgspec.Struct, frozen=True):
     """A labelled row with one character per column."""
 
     label: str
@@ -43,7 +43,7 @@ class Row(msgspec.Struct, frozen=True):
     kind: Literal["availability", "fault", "axis"]
 
 
-class Axis(msgspec.Struct, frozen=True):
+class TimeAxis(msgspec.Struct, frozen=True):
     """Maps the time from 0 to `end_ns` onto a number of columns."""
 
     columns: int
@@ -58,7 +58,7 @@ class Axis(msgspec.Struct, frozen=True):
         return range(self.column(start_ns), self.column(max(start_ns, end_ns - 1)) + 1)
 
 
-def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
+def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[TimelineRow]:
     """Return rows that fit in `width` characters, including the label and two spaces after it.
 
     A run with only a few operations has none. Its facts say all that they would show.
@@ -73,18 +73,20 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
     longest_label = max(map(len, labels))
     room_for_labels = max(MIN_LABEL_CHARS, width // 3)  # In a narrow terminal, two thirds remain for the signs.
     label_width = min(longest_label, MAX_LABEL_CHARS, room_for_labels)
-    axis = Axis(columns=max(MIN_COLUMNS, width - label_width - 2), end_ns=max(1, phases.end_ns))
+    axis = TimeAxis(columns=max(MIN_COLUMNS, width - label_width - 2), end_ns=max(1, phases.end_ns))
 
     levels = [symbols.level(window.share) for window in availability_windows(run.recording, axis.columns)]
-    rows = [Row("availability", "".join(levels), kind="availability")]
+    rows = [TimelineRow("availability", "".join(levels), kind="availability")]
     for label, side in sides.items():
-        rows.append(Row(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
-    rows.append(Row("outage", _bar(notable_outages(outages_of(run.recording).of_system), axis, symbols), kind="fault"))
+        rows.append(TimelineRow(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
+    rows.append(
+        TimelineRow("outage", _bar(notable_outages(outages_of(run.recording).of_system), axis, symbols), kind="fault")
+    )
     for label, occurrences in faults:
-        rows.append(Row(label, _bar(occurrences, axis, symbols), kind="fault"))
-    rows.append(Row("", ticks(axis), kind="axis"))
+        rows.append(TimelineRow(label, _bar(occurrences, axis, symbols), kind="fault"))
+    rows.append(TimelineRow("", ticks(axis), kind="axis"))
 
-    return [Row(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows if row.signs.strip()]
+    return [TimelineRow(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows if row.signs.strip()]
 
 
 def legend(symbols: Symbols) -> str:
@@ -92,7 +94,7 @@ def legend(symbols: Symbols) -> str:
     return f"{symbols.levels[-1]} all ok  {symbols.outage} none ok  {symbols.idle} no operation"
 
 
-def _side_availability(run: StoredRun, phases: Phases, side: str, axis: Axis, symbols: Symbols) -> str:
+def _side_availability(run: StoredRun, phases: Phases, side: str, axis: TimeAxis, symbols: Symbols) -> str:
     """Draw the availability of one side of the partitions. The row is blank outside them."""
     windows = availability_windows(run.recording, axis.columns, side)
     spans = [span for span in phases.sides if span.name == side]
@@ -108,13 +110,13 @@ def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str,
         yield printable(name_and_kind(group[0].row) if has_one_name else kind), group
 
 
-def _bar(occurrences: Sequence[FaultPeriod | Gap], axis: Axis, symbols: Symbols) -> str:
+def _bar(occurrences: Sequence[FaultPeriod | Gap], axis: TimeAxis, symbols: Symbols) -> str:
     """Fill the columns in which a fault was active, or an outage lasted."""
     active = {column for fault in occurrences for column in axis.columns_between(fault.start_ns, fault.end_ns)}
     return "".join(symbols.fault if column in active else " " for column in range(axis.columns))
 
 
-def ticks(axis: Axis) -> str:
+def ticks(axis: TimeAxis) -> str:
     """Label the axis in seconds, with the smallest round step that leaves MIN_TICK_COLUMNS between two labels."""
     signs = [" "] * axis.columns
     for time_ns, text in time_ticks(axis.end_ns, axis.columns // MIN_TICK_COLUMNS):

@@ -16,7 +16,7 @@ from dataclasses import replace
 from enum import IntEnum, auto
 from typing import NamedTuple
 
-from chaosctl.reports.sequence.diagram import Diagram, Row, Wall
+from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Wall
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.timeline.facts import Fact
 from chaosctl.reports.wording.formatting import join_nonempty
@@ -26,7 +26,7 @@ MAX_EQUAL_ARROWS = 3
 """A message, its lost retries, and the retry that arrives. Further ones are details."""
 
 
-class Need(IntEnum):
+class Importance(IntEnum):
     """How much the reader needs a line. A screen that is too short loses the highest numbers first."""
 
     ESSENTIAL = auto()
@@ -40,9 +40,9 @@ class Need(IntEnum):
 class Line(NamedTuple):
     """A fact or a key step. Its text is printable, and does not name the ends of an arrow."""
 
-    row: Row
+    row: DiagramRow
     text: str
-    need: Need
+    need: Importance
 
 
 class Outline(NamedTuple):
@@ -100,7 +100,7 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
         step = row.step
         lost_before = lost_label
         lost_label = step.label if isinstance(step, Arrow) and step.is_lost_to_all else ""
-        need = Need.STEP if step.topic in topics else Need.FIRST_STEP
+        need = Importance.STEP if step.topic in topics else Importance.FIRST_STEP
         topics.add(step.topic)
         if isinstance(step, Arrow):
             key = frozenset(step.senders), frozenset(step.receivers), step.label
@@ -108,12 +108,14 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
             text = _arrow_text(step, is_repeat=counts[key] > 1)
             # The jitter of a backoff spreads the lost retries of several nodes over many rows, which all say the same.
             is_detail = counts[key] > MAX_EQUAL_ARROWS or step.label == lost_label == lost_before
-            yield Line(row, text, Need.DETAIL if is_detail else need)
+            yield Line(row, text, Importance.DETAIL if is_detail else need)
         elif step.topic:
             subject = f"each of {_names(step.lifelines)}" if len(step.lifelines) > 1 else _names(step.lifelines)
             yield Line(row, f"{subject} {step.text}", need)
         else:  # Only facts have no topic.
-            yield Line(row, step.text, Need.DETAIL if (step.time_ns, step.text) in details else Need.ESSENTIAL)
+            yield Line(
+                row, step.text, Importance.DETAIL if (step.time_ns, step.text) in details else Importance.ESSENTIAL
+            )
 
 
 def _arrow_text(arrow: Arrow, *, is_repeat: bool) -> str:

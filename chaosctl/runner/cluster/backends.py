@@ -38,7 +38,7 @@ MAX_FAILED_START_NS = 2 * NS_PER_S
 """An exit this soon after a restart means that the data was still locked, and is not an error."""
 
 
-class Server(Protocol):
+class BackendKind(Protocol):
     """What the runner needs to know of a database or a broker. `BACKENDS` names the class that knows it."""
 
     @classmethod
@@ -68,8 +68,8 @@ class Server(Protocol):
         """Return whether the server answers. Blocks."""
 
 
-def server_class() -> type[Server]:
-    return cast("type[Server]", load(BACKENDS["server"]))
+def server_class() -> type[BackendKind]:
+    return cast("type[BackendKind]", load(BACKENDS["server"]))
 
 
 class BackendState(msgspec.Struct):
@@ -79,7 +79,7 @@ class BackendState(msgspec.Struct):
     node: str
     """The node that uses the database, or the runner for the message broker."""
     kind: Backend | Literal["redis"]
-    server: Server
+    server: BackendKind
     folder: Path
     incarnation: int = -1
     """The number of the current process. It is 0 after the first start, and -1 before."""
@@ -114,7 +114,7 @@ def create_backends(
     return states
 
 
-class Backends:
+class BackendServers:
     """Starts, kills, pauses and restarts backends, as `Members` does for nodes."""
 
     def __init__(self, states: Collection[BackendState], runtime: Runtime, journal: Journal) -> None:

@@ -26,9 +26,9 @@ from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
 from chaosctl.runner.cluster.maelstrom_services import Service
 from chaosctl.runner.cluster.members import INIT_CLIENT, Members
-from chaosctl.runner.cluster.router import Envelope, Header, Router
+from chaosctl.runner.cluster.router import Envelope, Router, RoutingFields
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.runtimes.runtime import Runtime, Timer
+from chaosctl.runner.runtimes.runtime import Runtime, TimerHandle
 from chaosctl.support.units import NS_PER_MS, to_ns
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class CpuRouter(Router):
         members.on_resume = lambda node: self._cpus[node].resume()
         members.on_exit = lambda node: self._cpus[node].crash()
 
-    def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
+    def _route_by_destination(self, node: str, envelope: Envelope, header: RoutingFields, line: bytes) -> None:
         send = partial(super()._route_by_destination, node, envelope, header, line)
         if envelope.dest in (node, INIT_CLIENT):
             send()
@@ -99,7 +99,7 @@ class Cpu:
         self._outbox: deque[_Job] = deque()
         self._current: deque[_Job] | None = None  # The inbox or the outbox, if its first job is under way.
         self._started_ns = 0
-        self._timer: Timer | None = None
+        self._timer: TimerHandle | None = None
         self._paused_at_ns: int | None = None
         self._paused_total_ns = 0
 

@@ -150,7 +150,7 @@ class ActionReport(msgspec.Struct, tag_field="type", tag="action_ended"):
 
 
 class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", frozen=True):
-    """An adapter tells of connections that do not pass through chaosctl. See `Guard`."""
+    """An adapter tells of connections that do not pass through chaosctl. See `ProcessGuard`."""
 
     effect: Literal["note", "gap", "stop"]
     address: str

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.runtimes.delays import Stall
-from chaosctl.runner.runtimes.runtime import Timer
+from chaosctl.runner.runtimes.delays import CpuStall
+from chaosctl.runner.runtimes.runtime import TimerHandle
 from chaosctl.support.units import NS_PER_MS
 
 POLL_NS = 10 * NS_PER_MS
@@ -19,14 +19,14 @@ class RunClock:
         self._runtime = journal.runtime
         self._journal = journal
 
-    def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
+    def call_at(self, time_ns: int, action: Callable[[], object]) -> TimerHandle:
         """Schedule `action`, and return a timer with a `cancel` method."""
         return self._runtime.call_at(time_ns + self._journal.zero_ns, action)
 
-    def stalls(self) -> list[Stall]:
+    def stalls(self) -> list[CpuStall]:
         """Return the times so far at which the machine has kept a process from running."""
         return [
-            Stall(start_ns - self._journal.zero_ns, length_ns) for start_ns, length_ns in self._runtime.peek_stalls()
+            CpuStall(start_ns - self._journal.zero_ns, length_ns) for start_ns, length_ns in self._runtime.peek_stalls()
         ]
 
     async def sleep_until(self, time_ns: int) -> None:

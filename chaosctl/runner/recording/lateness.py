@@ -17,8 +17,8 @@ from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLa
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.cpu_probe import slowdown_for, slowdown_for_load
-from chaosctl.runner.runtimes.delays import MachineDelay, Stall
-from chaosctl.runner.workloads.operation_log import Tally
+from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
+from chaosctl.runner.workloads.operation_log import OperationCounts
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_LATENESS_RATIO = 1.5
@@ -62,7 +62,7 @@ class Lateness:
         self._runtime = journal.runtime
         self._journal = journal
         self._sync_delay_ns = 0
-        self._sync_stalls: list[tuple[str, Stall]] = []
+        self._sync_stalls: list[tuple[str, CpuStall]] = []
 
     def begin(self) -> None:
         """Discard the delays from before time 0."""
@@ -74,7 +74,7 @@ class Lateness:
             return
         self._sync_delay_ns += min(late_ns, MAX_SYNC_DELAY_NS)
         if late_ns > MAX_SYNC_DELAY_NS:
-            self._sync_stalls.append((node, Stall(self._runtime.now_ns() - late_ns, late_ns)))
+            self._sync_stalls.append((node, CpuStall(self._runtime.now_ns() - late_ns, late_ns)))
 
     def record_delays(self, message_count: int) -> None:
         """Record an event if a process stalled, or messages were late, by enough to change the run."""
@@ -88,7 +88,7 @@ class Lateness:
         if mean_ns > limit_s * NS_PER_S:
             self._journal.event(MessagesLate, mean_ns=mean_ns, slowdown_needed=self._slowdown_needed(mean_ns, limit_s))
 
-    def record_lag(self, tally: Tally) -> None:
+    def record_lag(self, tally: OperationCounts) -> None:
         """Record an event if chaosctl itself sent too many operations late."""
         if tally.lagged > MAX_LAGGED_SHARE * tally.invoked:
             self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)

@@ -35,7 +35,16 @@ from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.patterns import load_pattern
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runner.runtimes.lines import LineSplitter
-from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
+from chaosctl.runner.runtimes.supervisor import (
+    CannotContinue,
+    ChildExited,
+    ChildStarted,
+    Forget,
+    Order,
+    Report,
+    Start,
+    remove_data,
+)
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ChaosctlError
 from chaosctl.support.extensions import BACKENDS
@@ -82,7 +91,7 @@ def main() -> None:
             node_main = SupervisorLoop(runner_socket, int(runner_pid)).serve()
     except ChaosctlError as error:
         with contextlib.suppress(OSError):  # The runner may have exited.
-            runner_socket.sendall(msgspec.json.encode(Refused(str(error))) + b"\n")
+            runner_socket.sendall(msgspec.json.encode(CannotContinue(str(error))) + b"\n")
         return  # The nodes end with us: PR_SET_PDEATHSIG, and the runner kills their groups.
 
     if node_main is not None:
@@ -183,7 +192,7 @@ class SupervisorLoop:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.setpgid(pid, pid)  # Parent and child both do this, so the group exists before it is reported.
         self._unreaped_nodes[pid] = start
-        self._send(Started(start.node, start.incarnation, pid), runner_ends)
+        self._send(ChildStarted(start.node, start.incarnation, pid), runner_ends)
         for descriptor in child_ends + runner_ends:
             os.close(descriptor)
         return None
@@ -205,7 +214,7 @@ class SupervisorLoop:
                 self._reported_pids.add(pid)
                 signal_group(pid, signal.SIGKILL)  # Safe: the unreaped leader still reserves the group's ID.
                 start = self._unreaped_nodes[pid]
-                self._send(Exited(start.node, start.incarnation, pid, status), [])
+                self._send(ChildExited(start.node, start.incarnation, pid, status), [])
         if not self._reported_pids:
             _reap_adopted(set(self._unreaped_nodes))
 

@@ -49,7 +49,7 @@ MAX_WATCHED_THREADS = 4
 MAX_SCHEDSTAT_BYTES = 128
 
 
-class Stall(NamedTuple):
+class CpuStall(NamedTuple):
     """A time in which a process could run but had no CPU."""
 
     start_ns: int
@@ -66,7 +66,7 @@ class CpuTime(NamedTuple):
 class Saturation(NamedTuple):
     """A time in which the run's own processes needed more CPU than there was."""
 
-    stall: Stall
+    stall: CpuStall
     load: float
     """How many threads wanted each core, on average. It estimates how much slower the run must be."""
 
@@ -87,7 +87,7 @@ class MachineDelay(NamedTuple):
     longest_ns: int = 0
     mean_ns: int = 0
     """Mean lateness of the runner's timers."""
-    stalls: tuple[Stall, ...] = ()
+    stalls: tuple[CpuStall, ...] = ()
     """The longest stall in each window of `WINDOW_S`."""
     saturations: tuple[Saturation, ...] = ()
 
@@ -111,7 +111,7 @@ class DelayMonitor:
         self._backlog_ns_by_thread: dict[str, int] = {}
         self._windows: deque[_Window] = deque(maxlen=SATURATION_WINDOWS)
         self._saturations: list[Saturation] = []
-        self._longest_stall_by_window: dict[int, Stall] = {}
+        self._longest_stall_by_window: dict[int, CpuStall] = {}
         self._longest_ns_by_process: dict[str, int] = {}
         self._total_lateness_ns = 0.0
         self._timer_count = 0
@@ -132,7 +132,7 @@ class DelayMonitor:
         self._timer_count = 0
         return delay
 
-    def peek_stalls(self) -> tuple[Stall, ...]:
+    def peek_stalls(self) -> tuple[CpuStall, ...]:
         """Return `MachineDelay.stalls` so far, without a reset."""
         return tuple(self._longest_stall_by_window.values())
 
@@ -156,7 +156,7 @@ class DelayMonitor:
             window = int(now_ns / NS_PER_S / WINDOW_S)
             longest = self._longest_stall_by_window.get(window)
             if longest is None or delay_ns > longest.length_ns:
-                self._longest_stall_by_window[window] = Stall(now_ns - delay_ns, delay_ns)
+                self._longest_stall_by_window[window] = CpuStall(now_ns - delay_ns, delay_ns)
 
     async def watch(self) -> None:
         """Sample the CPU times of the processes once per window, until cancelled."""
@@ -212,7 +212,7 @@ class DelayMonitor:
         is_own_load = ran_ns > OWN_SHARE * all_cores_ns or runner_ran_ns > OWN_SHARE * one_core_ns
         load = wanted_ns.total() / all_cores_ns
         if is_own_load and (has_backlog or load > MAX_LOAD):
-            self._saturations.append(Saturation(Stall(start_ns, length_ns), load))
+            self._saturations.append(Saturation(CpuStall(start_ns, length_ns), load))
             self._windows.clear()
 
 

@@ -1,6 +1,6 @@
 """The runner's ends of a node's pipes, with bounded memory and fair turns.
 
-The runner writes to each node's stdin through an `Outbox`, and reads its stdout and stderr with `read_chunks`.
+The runner writes to each node's stdin through a `LineQueue`, and reads its stdout and stderr with `read_chunks`.
 
 Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
 it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.
@@ -23,10 +23,10 @@ PIPE_BYTES = 1 << 16
 """Capacity of a pipe on Linux."""
 
 MAX_QUEUE_BYTES = 64 << 20
-"""Bounds an Outbox with few but long lines, for example while its node is paused."""
+"""Bounds a LineQueue with few but long lines, for example while its node is paused."""
 
 
-class Outbox:
+class LineQueue:
     """A queue of at most `limit` lines, which one task writes to a pipe or socket."""
 
     def __init__(self, limit: int) -> None:

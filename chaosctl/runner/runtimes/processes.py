@@ -7,8 +7,8 @@
 A node's process goes through three steps:
 
 1. `start` orders it from the `Supervisor`, a separate process that forks and reaps all nodes.
-2. The supervisor reports `Started`, with the process ID and the pipes. Lines and signals now go directly to the node.
-3. The supervisor reports `Exited`. We read the rest of the node's output, and then call `on_exit`.
+2. The supervisor reports `ChildStarted`, with the process ID and the pipes. Lines and signals now go to the node.
+3. The supervisor reports `ChildExited`. We read the rest of the node's output, and then call `on_exit`.
 
 A node runs in `settings.directory`, and its stderr goes to `stderr.log` next to it. Leaving the block kills all nodes.
 """
@@ -33,13 +33,13 @@ import trio
 
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
-from chaosctl.runner.runtimes.delays import MachineDelay, Stall, cpu_wait_ns
+from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay, cpu_wait_ns
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.log_writer import LogWriter
-from chaosctl.runner.runtimes.pipes import PIPE_BYTES, Outbox, read_chunks
-from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, Timer
+from chaosctl.runner.runtimes.pipes import PIPE_BYTES, LineQueue, read_chunks
+from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, TimerHandle
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
-from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
+from chaosctl.runner.runtimes.supervisor import ChildExited, ChildStarted, Forget, Order, Report, Start, Supervisor
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.support.errors import RunError
 from chaosctl.support.process_tree import descendants, is_waiting, signal_group, signal_tree
@@ -122,7 +122,7 @@ class Processes:
 
     # The methods of `Runtime`.
 
-    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:  # noqa: ARG002
+    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> TimerHandle:  # noqa: ARG002
         """Schedule an action, which may run up to 1 ms late. `rank` matters only in simulation."""
         return self._timers.call_at(time_ns, action)
 
@@ -175,7 +175,7 @@ class Processes:
     def take_delay(self) -> MachineDelay:
         return self._timers.delays.take()
 
-    def peek_stalls(self) -> tuple[Stall, ...]:
+    def peek_stalls(self) -> tuple[CpuStall, ...]:
         return self._timers.delays.peek_stalls()
 
     def is_saturated(self) -> bool:
@@ -203,12 +203,12 @@ class Processes:
 
     # Reports of the supervisor.
 
-    def _on_started(self, report: Started, pipes: _NodePipes) -> None:
+    def _on_started(self, report: ChildStarted, pipes: _NodePipes) -> None:
         process = self._running[report.node]
         process.set_pid(report.pid)
         self._nursery.start_soon(self._serve_streams, process, pipes)
 
-    def _on_exited(self, report: Exited) -> None:
+    def _on_exited(self, report: ChildExited) -> None:
         process = self._running[report.node]
         process.pid = None
         process.status = report.status
@@ -299,7 +299,7 @@ class _Process:
     requested_ns: int
     input_since_ns: int | None = None
     """When we began to write to its stdin."""
-    inbox: Outbox = field(default_factory=lambda: Outbox(MAX_INBOX_LINES))
+    inbox: LineQueue = field(default_factory=lambda: LineQueue(MAX_INBOX_LINES))
     pid: int | None = None
     """None before the process exists and after it has exited."""
     is_killed: bool = False
@@ -392,7 +392,7 @@ class _SupervisorChannel:
 
     def __init__(self, supervisor_socket: socket.socket) -> None:
         self._socket = supervisor_socket
-        self._orders = Outbox(MAX_PENDING_ORDERS)
+        self._orders = LineQueue(MAX_PENDING_ORDERS)
 
     def send(self, order: Order) -> None:
         """Queue an order for `write_orders`."""
@@ -404,22 +404,22 @@ class _SupervisorChannel:
         await self._orders.write_to(self._socket.fileno())
 
     async def read_reports(
-        self, on_started: Callable[[Started, _NodePipes], None], on_exited: Callable[[Exited], None]
+        self, on_started: Callable[[ChildStarted, _NodePipes], None], on_exited: Callable[[ChildExited], None]
     ) -> None:
         """Pass on the supervisor's reports until cancelled. Raises RunError if the supervisor exits."""
         decoder = msgspec.json.Decoder(Report)
         lines = LineSplitter()
-        # Descriptors arrive beside the bytes, in the same order. Each `Started` report takes the oldest three.
+        # Descriptors arrive beside the bytes, in the same order. Each `ChildStarted` report takes the oldest three.
         descriptors: deque[int] = deque()
         while True:
             data, new_descriptors = await self._receive()
             descriptors.extend(new_descriptors)
             for line in lines.feed(data):
                 report = decoder.decode(line)
-                if isinstance(report, Started):
+                if isinstance(report, ChildStarted):
                     pipes = _NodePipes(descriptors.popleft(), descriptors.popleft(), descriptors.popleft())
                     on_started(report, pipes)
-                elif isinstance(report, Exited):
+                elif isinstance(report, ChildExited):
                     on_exited(report)
                 else:
                     raise RunError(report.why)

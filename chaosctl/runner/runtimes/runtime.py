@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.node.host import Settings
 from chaosctl.node.scheduler import WaitQueue
-from chaosctl.runner.runtimes.delays import MachineDelay, Stall
+from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt
 
 KILLED_STATUS = -9
@@ -49,7 +49,7 @@ class Runtime(Protocol):
     def now_ns(self) -> int:
         """Return the run time since the runtime was created, which is before the workload's time 0."""
 
-    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:
+    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> TimerHandle:
         """Schedule an action. Simultaneous actions run in the order of the calls.
 
         In simulation, a lower `rank` goes first among them. The network uses this to order messages that arrive at the
@@ -84,7 +84,7 @@ class Runtime(Protocol):
     def take_delay(self) -> MachineDelay:
         """Return how long the machine kept processes waiting since the last call, the runner included."""
 
-    def peek_stalls(self) -> tuple[Stall, ...]:
+    def peek_stalls(self) -> tuple[CpuStall, ...]:
         """Return `MachineDelay.stalls` since the last `take_delay`, without a reset."""
 
     def is_saturated(self) -> bool:
@@ -117,7 +117,7 @@ class Launch(msgspec.Struct, frozen=True):
     """A pause stops only the children, as it must for an adapter, whose child is the program under test."""
 
 
-class Timer(Protocol):
+class TimerHandle(Protocol):
     """An action that `Runtime.call_at` has scheduled."""
 
     def cancel(self) -> None:

@@ -1,7 +1,7 @@
 """A simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
 
 The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each incarnation
-gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
+gets a new `SimulatedHost`. Only the `SimulatedMachine` survives from one to the next.
 
 A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
 the node's `finally` blocks cannot send or store. A pause defers the node's input and timers until it resumes.
@@ -35,7 +35,7 @@ Writes = Mapping[str, bytes | None]
 """New values by key. None deletes the key."""
 
 
-class Program(Protocol):
+class HostedProgram(Protocol):
     """The code that runs on a host, normally a `Node`."""
 
     def receive(self, line: bytes) -> None:
@@ -52,7 +52,7 @@ class Observer(Protocol):
         """Look at a node that may have changed."""
 
 
-class Machine(msgspec.Struct):
+class SimulatedMachine(msgspec.Struct):
     """The state of a node that survives a crash."""
 
     name: str
@@ -70,7 +70,7 @@ class SimulatedHost:
 
     def __init__(
         self,
-        machine: Machine,
+        machine: SimulatedMachine,
         clock: VirtualClock,
         shuffle: Callable[[list[Task]], None],
         on_line: Callable[[bytes], None],
@@ -90,12 +90,12 @@ class SimulatedHost:
         self._machine = machine
         self._on_line = on_line
         self._on_exit = on_exit
-        self._program: Program | None = None
+        self._program: HostedProgram | None = None
         self._is_read_scheduled = False
 
     # What the simulation does to the node.
 
-    def start(self, context: Context, create_program: Callable[[SimulatedHost], Program], rank: int) -> None:
+    def start(self, context: Context, create_program: Callable[[SimulatedHost], HostedProgram], rank: int) -> None:
         """Create the program in a task of the node, so that an exception there ends only the node."""
 
         async def create() -> None:

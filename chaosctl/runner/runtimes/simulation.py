@@ -16,10 +16,10 @@ from typing import TypeVar
 
 from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.node.stepper import ParkingLot, Stepper
-from chaosctl.runner.runtimes.delays import MachineDelay, Stall
+from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.guard import GUARD, current_node
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
-from chaosctl.runner.runtimes.simulated_node import Machine, MemoryDisk, Program, SimulatedHost
+from chaosctl.runner.runtimes.simulated_node import HostedProgram, MemoryDisk, SimulatedHost, SimulatedMachine
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runner.runtimes.virtual_clock import VirtualClock
 from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
@@ -28,7 +28,7 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 T = TypeVar("T")
 
-ProgramFactory = Callable[[Launch, SimulatedHost], Program]
+ProgramFactory = Callable[[Launch, SimulatedHost], HostedProgram]
 """Creates the program of one incarnation of a node."""
 
 
@@ -45,7 +45,7 @@ def run_simulated(
     simulated second, by default to one per nanosecond. `is_interrupted` returns True once the user has interrupted the
     run, which cancels `main` and raises Interrupted.
 
-    After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
+    After a deadlock, a busy loop or a flood of events, this cancels `main` and raises SimulationLimitError.
     """
     clock = VirtualClock(events_per_s, is_interrupted)
     simulation = Simulation(seed, clock, create_program or _no_program)
@@ -82,7 +82,7 @@ class Simulation:
         # On real processes, tasks that are ready together run in any order. Here the seed chooses one.
         self._order = random_stream(seed, "scheduler")
         self._create_program = create_program
-        self._machines: dict[str, Machine] = {}
+        self._machines: dict[str, SimulatedMachine] = {}
         self._hosts: dict[str, SimulatedHost] = {}
         self._lines: list[tuple[str, bytes]] = []
 
@@ -138,7 +138,7 @@ class Simulation:
         """Return no delay: simulated time stands still while the machine is busy."""
         return MachineDelay()
 
-    def peek_stalls(self) -> tuple[Stall, ...]:
+    def peek_stalls(self) -> tuple[CpuStall, ...]:
         return ()
 
     def is_saturated(self) -> bool:
@@ -163,9 +163,9 @@ class Simulation:
         for node in self._hosts:
             self.kill(node)
 
-    def _machine(self, node: str) -> Machine:
+    def _machine(self, node: str) -> SimulatedMachine:
         if node not in self._machines:
-            self._machines[node] = Machine(node, MemoryDisk(LazyRandom(self._seed, f"disk/{node}")))
+            self._machines[node] = SimulatedMachine(node, MemoryDisk(LazyRandom(self._seed, f"disk/{node}")))
         return self._machines[node]
 
     def _queue_line(self, node: str, line: bytes) -> None:
@@ -183,7 +183,7 @@ class Simulation:
         self._clock.call_at(self._clock.now_ns, lambda: self.on_exit(node, incarnation, status))
 
 
-def _no_program(launch: Launch, _host: SimulatedHost) -> Program:
+def _no_program(launch: Launch, _host: SimulatedHost) -> HostedProgram:
     raise RunError(f"{launch.node}: this simulation was made without nodes")
 
 

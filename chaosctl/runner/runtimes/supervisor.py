@@ -3,8 +3,8 @@
 The runner cannot fork nodes itself: forking is unsafe once trio or threads are running. The
 supervisor's own code is in `_supervising.py`. The two talk over a Unix socket, one JSON object per line:
 
-    runner       Start                       Forget
-    supervisor          Started ... Exited
+    runner       Start                                 Forget
+    supervisor          ChildStarted ... ChildExited
 
 The supervisor reaps a process only after `Forget`. Until then the kernel cannot reuse its ID, so the runner can safely
 signal any node that it believes to be running.
@@ -116,13 +116,13 @@ class Forget(msgspec.Struct, frozen=True, tag="forget"):
     pid: int
 
 
-class Refused(msgspec.Struct, frozen=True, tag="refused"):
+class CannotContinue(msgspec.Struct, frozen=True, tag="refused"):
     """Report: the supervisor cannot continue, for example because it is out of processes, files or memory."""
 
     why: str
 
 
-class Started(msgspec.Struct, frozen=True, tag="started"):
+class ChildStarted(msgspec.Struct, frozen=True, tag="started"):
     """Report: the process exists and leads its own process group.
 
     Three descriptors are attached (SCM_RIGHTS): the runner's ends of stdin, stdout and stderr, in this order.
@@ -133,7 +133,7 @@ class Started(msgspec.Struct, frozen=True, tag="started"):
     pid: int
 
 
-class Exited(msgspec.Struct, frozen=True, tag="exited"):
+class ChildExited(msgspec.Struct, frozen=True, tag="exited"):
     """Report: the process has exited and its group was killed. A negative status is a signal number."""
 
     node: str
@@ -143,4 +143,4 @@ class Exited(msgspec.Struct, frozen=True, tag="exited"):
 
 
 Order = Start | Forget
-Report = Started | Exited | Refused
+Report = ChildStarted | ChildExited | CannotContinue

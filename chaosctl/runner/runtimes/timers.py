@@ -98,7 +98,7 @@ class Timers:
 
 
 class ScheduledAction:
-    """Implements `runtime.Timer`. A cancelled action stays on the heap until it is nearly due."""
+    """Implements `runtime.TimerHandle`. A cancelled action stays on the heap until it is nearly due."""
 
     __slots__ = ("action",)
 

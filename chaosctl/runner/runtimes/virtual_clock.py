@@ -35,7 +35,7 @@ MAX_BURST_EVENTS = 100_000
 """Events allowed on top of the average rate, for the burst at the start of a run."""
 
 
-class LimitReached(RunError):
+class SimulationLimitError(RunError):
     """The simulation was ended because of a deadlock, a busy loop or a flood of events."""
 
 
@@ -54,7 +54,7 @@ class VirtualClock:
         self.now_ns = 0
         self.steps = 0
         """Steps since time last advanced."""
-        self.limit: LimitReached | None = None
+        self.limit: SimulationLimitError | None = None
         """The first limit that the run has reached."""
         self.reactions: deque[Callable[[], None]] = deque()
         """What must run between the current event and the next, such as the steppers whose tasks it has woken."""
@@ -84,7 +84,10 @@ class VirtualClock:
             self.reactions.append(action)
 
     def run(self, main: Stepper) -> None:
-        """Run events until the tasks of `main` have ended. Raises LimitReached or Interrupted if that comes first."""
+        """Run events until the tasks of `main` have ended.
+
+        Raises SimulationLimitError or Interrupted if that comes first.
+        """
         heap, reactions = self._heap, self.reactions
         while self.limit is None:
             self.steps += 1
@@ -109,7 +112,7 @@ class VirtualClock:
 
     def end_by_limit(self, reason: str) -> None:
         """End the run after the current event. Raising here would let the code of a node catch the error."""
-        self.limit = self.limit or LimitReached(f"chaosctl ended the simulation: {reason}")
+        self.limit = self.limit or SimulationLimitError(f"chaosctl ended the simulation: {reason}")
 
     def _advance_to(self, time_ns: int) -> None:
         if self._is_interrupted():

@@ -27,7 +27,7 @@ from chaosctl.runner.cluster.backends import BackendState, create_backends, serv
 from chaosctl.runner.cluster.cpu import CpuRouter
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
-from chaosctl.runner.health import Serving
+from chaosctl.runner.health import MustServe
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
@@ -47,13 +47,13 @@ RECOVERY_MARGIN = 3
 class PatternDeployment(Deployment):
     """Holds every node to serving again, or to refusing as a follower."""
 
-    serving = Serving.EVERY_NODE_OR_LEADER
+    serving = MustServe.EVERY_NODE_OR_LEADER
 
 
 class AlwaysAnsweringDeployment(Deployment):
     """Holds every node to serving again."""
 
-    serving = Serving.EVERY_NODE
+    serving = MustServe.EVERY_NODE
 
 
 class PatternSubject(Subject):

@@ -21,11 +21,11 @@ from chaosctl.runner.workloads.workload import (
     BUSINESS_REFUSAL,
     Body,
     Invocation,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
     require_int,
 )
 
@@ -36,7 +36,7 @@ READS = frozenset({"balance", "statement"})
 """The operations that take no amount and change nothing."""
 
 
-class AccountOptions(Options, frozen=True):
+class AccountOptions(WorkloadOptions, frozen=True):
     """What clients do with the account. All other operations are withdrawals."""
 
     inherited_from_pattern = set_by_pattern = ("opening",)

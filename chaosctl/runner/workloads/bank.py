@@ -24,11 +24,11 @@ from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
     require_int,
 )
 
@@ -79,7 +79,7 @@ class AuditedWorkload(Workload):
         return [Invocation("audit", node=node, final=True) for node in self.audited_nodes]
 
 
-class BankOptions(Options, frozen=True):
+class BankOptions(WorkloadOptions, frozen=True):
     """What clients do with the accounts a0, a1, ..."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("accounts", "balance")
@@ -173,7 +173,7 @@ class Bank(AuditedWorkload):
         return Invocation("transfer", value)
 
 
-class OrderOptions(Options, frozen=True):
+class OrderOptions(WorkloadOptions, frozen=True):
     """What customers c0, c1, ... do with the items i0, i1, ..."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items", "customers")

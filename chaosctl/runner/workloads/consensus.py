@@ -25,10 +25,10 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.node.pattern import Duration
-from chaosctl.runner.workloads.workload import Body, Invocation, Options, Outcome, Workload, require_int
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload, WorkloadOptions, require_int
 
 
-class FinalReadOptions(Options, frozen=True):
+class FinalReadOptions(WorkloadOptions, frozen=True):
     """The options of a workload that reads only at the end of the run."""
 
     def shares(self) -> dict[str, float]:

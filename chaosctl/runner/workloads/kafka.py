@@ -30,9 +30,9 @@ from chaosctl.runner.workloads.workload import (
     Count,
     Invocation,
     Key,
-    Options,
     Outcome,
     Workload,
+    WorkloadOptions,
     require_int,
 )
 
@@ -58,7 +58,7 @@ Log = list[list[Any]]
 """Pairs of `[offset, message]`."""
 
 
-class KafkaOptions(Options, frozen=True):
+class KafkaOptions(WorkloadOptions, frozen=True):
     """What clients do."""
 
     keys: Count = 4
@@ -72,7 +72,7 @@ class KafkaOptions(Options, frozen=True):
         return {} if self.commits else {"commit_offsets": 0.0, "list_committed_offsets": 0.0}
 
 
-class Kafka(Workload):
+class KafkaWorkload(Workload):
     """Clients `send` messages to logs, `poll` them, and commit the offset up to which they have read.
 
     In the end, clients poll all logs from the start through every node.

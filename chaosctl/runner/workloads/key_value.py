@@ -24,11 +24,11 @@ from chaosctl.runner.workloads.workload import (
     Count,
     Invocation,
     Key,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
 )
 
 CAS_RACE_SHARE = 0.5
@@ -38,7 +38,7 @@ SHARE_OF_OLD_READS = 0.25
 """So many reads go to keys that were set aside. If only the final reads did, no loss could be tied to its fault."""
 
 
-class KeyValueOptions(Options, frozen=True):
+class KeyValueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are writes."""
 
     exclusive_shares = ("reads", "cas")
@@ -59,7 +59,7 @@ class KeyValueOptions(Options, frozen=True):
         return {"read": self.reads, "cas": self.cas, "write": 1 - self.reads}
 
 
-class KeyValue(Workload):
+class KeyValueWorkload(Workload):
     """Clients read and write a few keys. Each written value is new, so a read shows which write it saw.
 
     Values are `[key, value]`. A cas has `[key, [from, to]]`. At the end, clients read every key through every node.

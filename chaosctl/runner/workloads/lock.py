@@ -17,20 +17,28 @@ from typing import Any, ClassVar
 
 from chaosctl.analysis.checks.data_types.locks import NOT_HOLDER_ERRORS
 from chaosctl.node.pattern import Duration
-from chaosctl.runner.workloads.workload import CONDITION_FAILED, Body, Invocation, Options, Outcome, Refusals, Workload
+from chaosctl.runner.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Invocation,
+    Outcome,
+    Refusals,
+    Workload,
+    WorkloadOptions,
+)
 
 MAX_UNANSWERED_OWNERS = 300
 """Maximum number of unanswered acquires that `read_back` releases again."""
 
 
-class LockOptions(Options, frozen=True):
+class LockOptions(WorkloadOptions, frozen=True):
     """What the lock promises."""
 
     lease: Duration = 0.0
     """After this time, the service may give the lock to another owner. 0: only after a release."""
 
 
-class Lock(Workload):
+class LockWorkload(Workload):
     """Clients `acquire` a lock and `release` it with their next operation. Each acquire has a new owner.
 
     The answer may contain a fencing token.

@@ -15,7 +15,15 @@ from typing import Any, ClassVar, Literal
 import msgspec
 
 from chaosctl.runner.workloads import workload
-from chaosctl.runner.workloads.workload import MAX_QUOTED_CHARS, Body, Invocation, Options, Outcome, Share, Workload
+from chaosctl.runner.workloads.workload import (
+    MAX_QUOTED_CHARS,
+    Body,
+    Invocation,
+    Outcome,
+    Share,
+    Workload,
+    WorkloadOptions,
+)
 
 Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
 
@@ -23,7 +31,7 @@ TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
 """The number of children of each node in a tree."""
 
 
-class Echo(Workload):
+class EchoWorkload(Workload):
     """Clients send `echo` with a text, and the node returns the same text.
 
     Use it to try a new node: the node only has to run and answer.
@@ -52,7 +60,7 @@ class Echo(Workload):
         return Outcome("ok", reply["echo"])
 
 
-class UniqueIds(Workload):
+class UniqueIdsWorkload(Workload):
     """Clients send `generate`, and the node returns an `id` that it never returned before."""
 
     operations = ("generate",)
@@ -64,7 +72,7 @@ class UniqueIds(Workload):
 # Workloads on one replicated object: a set, a counter, or the messages of a broadcast.
 
 
-class CommutativeOptions(Options, frozen=True):
+class CommutativeOptions(WorkloadOptions, frozen=True):
     """What clients do."""
 
     reads: Share = 0.5
@@ -85,7 +93,7 @@ class BroadcastOptions(CommutativeOptions, frozen=True):
 class Commutative(Workload):
     """Base class for one replicated object whose updates commute. Clients update it and read it."""
 
-    Options: ClassVar[type[workload.Options]] = CommutativeOptions
+    Options: ClassVar[type[workload.WorkloadOptions]] = CommutativeOptions
     options: CommutativeOptions
     operations = ("read", "add")
     idempotent = frozenset({"read"})

@@ -18,11 +18,11 @@ from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
 )
 
 REMOVE_SHARE = 0.2
@@ -32,7 +32,7 @@ INCREMENTS = (-2, -1, 1, 2, 3)
 """The amounts that clients add to a counter. They exclude 0, so a lost increment always changes the sum."""
 
 
-class MergeableOptions(Options, frozen=True):
+class MergeableOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are changes."""
 
     keys: Count = 3
@@ -84,7 +84,7 @@ class Mergeable(Workload):
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
 
-class Set(Mergeable):
+class SetWorkload(Mergeable):
     """Clients `add` each element once, `remove` elements that they have read, and `read` whole sets.
 
     Values are `[key, element]`. A read returns `[key, [element, ...]]`.
@@ -123,7 +123,7 @@ class Set(Mergeable):
         return super().outcome(invocation, reply)
 
 
-class Counter(Mergeable):
+class CounterWorkload(Mergeable):
     """Clients `increment` counters up and down, and `read` them."""
 
     operations = ("read", "increment")

@@ -12,7 +12,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.runner.workloads.workload import Body, Invocation, Options, Outcome, Share, Workload
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Share, Workload, WorkloadOptions
 
 MAX_EXTRA_DEQUEUES = 30
 """While messages may be left, clients start up to this many final dequeues in addition to one per node.
@@ -24,7 +24,7 @@ MAX_DELIVERIES = 20
 """Clients stop emptying a queue that returns one message this often."""
 
 
-class QueueOptions(Options, frozen=True):
+class QueueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations enqueue a message."""
 
     dequeues: Share = 0.55
@@ -34,7 +34,7 @@ class QueueOptions(Options, frozen=True):
         return {"dequeue": self.dequeues, "enqueue": 1 - self.dequeues}
 
 
-class Queue(Workload):
+class QueueWorkload(Workload):
     """Clients `enqueue` each message once, and `dequeue` messages until the queue is empty.
 
     A dequeue that finds no message is ok, with the value null.

@@ -20,11 +20,11 @@ from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
     require_int,
 )
 
@@ -35,7 +35,7 @@ FINAL_READ_ROLES = {"books": "storefront", "sales": "stock", "charges": "till"}
 """The final reads, each with the role that answers it."""
 
 
-class ShopOptions(Options, frozen=True):
+class ShopOptions(WorkloadOptions, frozen=True):
     """What customers do. One operation in five tracks an order, and all others browse."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items",)

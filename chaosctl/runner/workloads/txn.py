@@ -20,18 +20,18 @@ from chaosctl.runner.workloads.workload import (
     Count,
     Invocation,
     Key,
-    Options,
     Outcome,
     Refusals,
     Share,
     Workload,
+    WorkloadOptions,
 )
 
 MicroOperation = list[Any]
 """`[f, key, value]`, where `f` is "r", "w" or "append". A read has the value None until it is answered."""
 
 
-class TxnOptions(Options, frozen=True):
+class TxnOptions(WorkloadOptions, frozen=True):
     """Keys and size of the transactions."""
 
     keys: Count = 5

@@ -19,7 +19,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
-from chaosctl.node.messages import Timer
+from chaosctl.node.messages import TimerSetting
 
 SCENARIO = "run of the scenario"
 """The operation that runs `workload.scenario` once. The history has only the requests of that iteration."""
@@ -55,7 +55,7 @@ BUSINESS_REFUSAL = (*CONDITION_FAILED, "abort")
 """Errors that also cover a rule of the application, such as a lack of funds."""
 
 
-class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
+class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
     """Options of a workload with their defaults. The text below each option says what it does."""
 
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
@@ -115,7 +115,7 @@ class Outcome(msgspec.Struct, frozen=True):
     """The error's name, optionally followed by a text."""
     status: int = 0
     """As in `Operation`, like the next two."""
-    timer: Timer | None = None
+    timer: TimerSetting | None = None
     no_connection: bool = False
 
 
@@ -133,14 +133,14 @@ class Workload:
     A workload with one operation that takes no argument needs only `operations` and `outcome`.
     """
 
-    options: Options
+    options: WorkloadOptions
     """An instance of `Options`. A subclass with options of its own narrows this type."""
     nodes: tuple[str, ...]
     """The nodes that serve clients."""
     placement: dict[str, tuple[str, ...]]
     """The nodes of each role."""
 
-    Options: ClassVar[type[Options]] = Options
+    Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
     operations: ClassVar[tuple[str, ...]]
     """The names of all operations, including those of the final reads."""
     idempotent: ClassVar[frozenset[str]] = frozenset()

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.table import Table
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range, duration_text, short_toml_text
@@ -224,7 +224,9 @@ class Reduction:
 
 def _top_level_tables(experiment: Experiment) -> list[KeyPath]:
     """Return the paths of lists such as `[[faults]]`, which say what happens in a run."""
-    return [(key,) for key, value in experiment if isinstance(value, list) and value and isinstance(value[0], Table)]
+    return [
+        (key,) for key, value in experiment if isinstance(value, list) and value and isinstance(value[0], TableModel)
+    ]
 
 
 def _value_at(table: Any, path: KeyPath) -> Any:
@@ -277,6 +279,6 @@ def _value_text(value: Any, *, is_time: bool = False) -> str:
         return duration_text(value)
     if isinstance(value, Range):
         return duration_text(value.low) if value.low == value.high else f"{value.low:g}s to {value.high:g}s"
-    if isinstance(value, Table):
+    if isinstance(value, TableModel):
         return short_toml_text(as_written(value))
     return "none" if value is None else str(value)

@@ -38,9 +38,9 @@ from chaosctl.runner.runtimes.watchdog import BusyLoop, stop_busy_loops
 from chaosctl.search.verify.counterexample import JudgedRun, judged_run, shrinking, steps_of
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, Trace, Work
 from chaosctl.search.verify.invariants import SearchWithInvariants
-from chaosctl.search.verify.model import Model
+from chaosctl.search.verify.model import StateSpace
 from chaosctl.search.verify.observations import Judge
-from chaosctl.search.verify.scope import Bounds, CannotVerify, Scope
+from chaosctl.search.verify.scope import BoundedSystem, Bounds, CannotVerify
 from chaosctl.search.verify.seeds import Seeds
 from chaosctl.search.verify.walks import random_run
 from chaosctl.support import garbage_collector
@@ -87,16 +87,18 @@ class Finished(NamedTuple):
 
 
 class Verification:
-    """The search of one experiment. Its attributes tell at any time what is known. Raises BadInput as `Scope` does.
+    """The search of one experiment. Its attributes tell at any time what is known.
+
+    Raises BadInput as `BoundedSystem` does.
 
     It keeps `workers` cores busy, unless the file names bounds. With None, it runs no seeds.
     """
 
     def __init__(self, plan: Plan, workers: int | None = None) -> None:
         plan.experiment.code.activate()
-        self.scope = Scope(plan)
+        self.scope = BoundedSystem(plan)
         self.judge = Judge(self.scope)
-        self.model = Model(self.scope)
+        self.model = StateSpace(self.scope)
         self.finished: dict[int, Finished] = {}
         """The largest bounds that are finished, by the number of operations."""
         self.counterexample: JudgedRun | None = None

@@ -20,9 +20,9 @@ from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
 from chaosctl.search.verify.exhaustive import Trace
 from chaosctl.search.verify.live import LiveRun, delivery_of
-from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, Model
+from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, StateSpace
 from chaosctl.search.verify.observations import Judge
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 
 MAX_STEPS_FOR_PAIRS = 30
 """Leaving out each pair of steps takes a number of runs that grows with the square of the length."""
@@ -41,13 +41,13 @@ class JudgedRun(NamedTuple):
         return len(self.steps), sum(step.syncs is not None or bool(step.crash_at) for step in self.steps)
 
 
-def judged_run(scope: Scope, judge: Judge, seed: int, steps: Sequence[Step]) -> JudgedRun:
+def judged_run(scope: BoundedSystem, judge: Judge, seed: int, steps: Sequence[Step]) -> JudgedRun:
     run = LiveRun(scope, seed)
     judgement = judge.judge(run.play(steps), has_messages=True)
     return JudgedRun(seed, run.steps, judgement.violated)
 
 
-def steps_of(model: Model, path: Trace) -> list[Step]:
+def steps_of(model: StateSpace, path: Trace) -> list[Step]:
     """Return the steps with which live nodes follow a path through the model."""
     copies: Counter[Step] = Counter()
     deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # Equal messages are only one in the model.
@@ -116,7 +116,7 @@ def shrinking(
     yield run
 
 
-def gap_in(scope: Scope, found: JudgedRun) -> Step | None:
+def gap_in(scope: BoundedSystem, found: JudgedRun) -> Step | None:
     """Return the step that would have delivered the first message which an ordered link has skipped, if one has."""
     if not scope.has_ordered_links:
         return None
@@ -129,7 +129,7 @@ def gap_in(scope: Scope, found: JudgedRun) -> Step | None:
     return None
 
 
-def write_run(scope: Scope, seed: int, steps: Sequence[Step], results: Path) -> tuple[Path, VerdictDocument]:
+def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: Path) -> tuple[Path, VerdictDocument]:
     """Record these steps as a run below `results`. It has no metrics, because its times are made up."""
     plan = replace(scope.plan, seed=seed)
     folder = RunFolder.create(plan, results, "simulation")

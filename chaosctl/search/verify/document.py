@@ -17,7 +17,7 @@ from chaosctl.search.sweep import as_document, keep_failures
 from chaosctl.search.verify import Finished, Verification
 from chaosctl.search.verify.counterexample import JudgedRun, gap_in, write_run
 from chaosctl.search.verify.invariants import WHAT_INVARIANTS_MISS, changes_by_step
-from chaosctl.search.verify.scope import ClientRequest, Scope
+from chaosctl.search.verify.scope import BoundedSystem, ClientRequest
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import plural
 
@@ -150,7 +150,7 @@ def _without_counterexample(
     return _Conclusion(Verdict.PASS, why, exit_code_for(Verdict.PASS, expected))
 
 
-def _record_counterexample(scope: Scope, found: JudgedRun, results: Path, expected: Verdict) -> _Conclusion:
+def _record_counterexample(scope: BoundedSystem, found: JudgedRun, results: Path, expected: Verdict) -> _Conclusion:
     """Repeat a counterexample into a folder below `results`, and return what it proves."""
     folder, run_verdict = write_run(scope, found.seed, found.steps, results)
     why = run_verdict.why
@@ -185,14 +185,14 @@ def _as_row(finished: Finished) -> FinishedBounds:
     return cast("FinishedBounds", row)
 
 
-def _as_table(scope: Scope, finished: Finished) -> str:
+def _as_table(scope: BoundedSystem, finished: Finished) -> str:
     """Return the TOML that names these bounds, with the other keys that the file has in `[verify]`."""
     # To name duplicates is to allow them between nodes too, which this search may not have tried.
     bounds = finished.bounds if scope.may_duplicate(scope.nodes[0]) else finished.bounds._replace(duplicates=0)
     return dump_tables({"verify": as_written(scope.table) | {"operations": finished.operations, **bounds._asdict()}})
 
 
-def _best_passing_bounds(scope: Scope, finished: list[Finished], compared: list[str]) -> Finished | None:
+def _best_passing_bounds(scope: BoundedSystem, finished: list[Finished], compared: list[str]) -> Finished | None:
     """Return the bounds that leave out the least, of those that pass if the file names them. None if none would."""
     must_fail = set(scope.plan.experiment.expect.violates)
     passing = [each for each in finished if scope.own_checks.intersection(compared, each.compared)]
@@ -200,7 +200,7 @@ def _best_passing_bounds(scope: Scope, finished: list[Finished], compared: list[
     return min(passing, key=lambda each: (len(_left_out(scope, each)), -each.operations), default=None)
 
 
-def _left_out(scope: Scope, finished: Finished) -> list[str]:
+def _left_out(scope: BoundedSystem, finished: Finished) -> list[str]:
     """Return which of the two usual causes of bugs these bounds do not allow."""
     left_out = []
     if not finished.bounds.crashes:
@@ -277,7 +277,7 @@ def _what_ended(search: Verification) -> str:
     return f"Raise {limit}, or use fewer nodes or operations."
 
 
-def why_not_blamed(scope: Scope, found: JudgedRun) -> str:
+def why_not_blamed(scope: BoundedSystem, found: JudgedRun) -> str:
     """Return why a counterexample may be outside of what the pattern promises, or "" if it is within that."""
     if fault := scope.untolerated_fault(found.steps):
         return (
@@ -331,7 +331,7 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield "The faults and thresholds of the file did not apply within these bounds, as the search chose each step."
 
 
-def _held_fixed_by_order(scope: Scope) -> Iterator[str]:
+def _held_fixed_by_order(scope: BoundedSystem) -> Iterator[str]:
     yield "Reordering was not tried, because the links keep their order (network.ordered)."
     if not scope.may_lose:
         yield 'A link skipped messages only after a crash, because `Pattern.tolerates` lacks "loss" and "partition".'

@@ -1,4 +1,4 @@
-"""Visits every run of a `Model` within some bounds, and has each distinct one judged.
+"""Visits every run of a `StateSpace` within some bounds, and has each distinct one judged.
 
 As in Lamport's specification of Paxos, the network is the set of all messages that were ever sent. Each of them may
 arrive at any later time, or never, which covers loss, delay and reordering. A step of one node therefore never
@@ -34,11 +34,11 @@ from chaosctl.search.verify.model import (
     RESTART,
     SYNC,
     Input,
-    Model,
     NodeState,
+    StateSpace,
     passing_variables,
 )
-from chaosctl.search.verify.observations import STEP_NS, Judge, Judgement, Observation, RunLog
+from chaosctl.search.verify.observations import STEP_NS, CheckVerdicts, Judge, NodeObservation, RunLog
 from chaosctl.search.verify.scope import Bounds
 
 T = TypeVar("T")
@@ -68,7 +68,7 @@ class Transition(NamedTuple):
     """The bit of the message that arrives, or 0."""
     after: NodeState
     sent: int
-    observations: tuple[Observation, ...]
+    observations: tuple[NodeObservation, ...]
     cost: Cost
 
 
@@ -78,7 +78,7 @@ Candidate = tuple[NodeState, int, Cost]
 The debt is what the way there has cost beyond the cheapest way to make the same moves. It is paid with the next move.
 """
 
-Effect = tuple[int, tuple[Observation, ...]]
+Effect = tuple[int, tuple[NodeObservation, ...]]
 """What others can see of a move: the new messages, and the observations."""
 
 History = tuple[int, ...]
@@ -89,7 +89,7 @@ sequence of each node.
 """
 
 
-class Move(NamedTuple):
+class TransitionGroup(NamedTuple):
     """All ways in which a node can have one effect at one price, as the states that it may then be in."""
 
     effect: Effect
@@ -126,23 +126,23 @@ class Memo:
     It is valid as long as the checks ask for no further kind of event, and no further node reads its clock.
     """
 
-    def __init__(self, model: Model, judge: Judge) -> None:
+    def __init__(self, model: StateSpace, judge: Judge) -> None:
         self.model = model
         self.judge = judge
         self.reads = dict(judge.reads)
         self.unstarted = dict(model.unstarted)
-        self.judgements: dict[object, Judgement] = {}
+        self.judgements: dict[object, CheckVerdicts] = {}
         self._is_in_global_order = cache(self.reads[Timing.GLOBAL_ORDER].includes)
         self._is_in_node_order = cache(self.reads[Timing.NODE_ORDER].includes)
-        self._move_bits: dict[tuple[int, tuple[Observation, ...], int], int] = {}
-        self._sequences: dict[tuple[int, int, Observation], int] = {}
+        self._move_bits: dict[tuple[int, tuple[NodeObservation, ...], int], int] = {}
+        self._sequences: dict[tuple[int, int, NodeObservation], int] = {}
         self._transitions: dict[tuple[NodeState, Cost], tuple[int, list[Transition]]] = {}
 
     @property
     def is_stale(self) -> bool:
         return self.reads != self.judge.reads or self.unstarted != self.model.unstarted
 
-    def extended(self, history: History, node: int, observations: tuple[Observation, ...]) -> History:
+    def extended(self, history: History, node: int, observations: tuple[NodeObservation, ...]) -> History:
         """Return the history after a move of a node with these observations."""
         moves, global_order, *node_orders = history
         for observation in observations:
@@ -177,7 +177,7 @@ class Memo:
     def start_of(self, node: str) -> Transition:
         return next(self._endings(Transition((), 0, self.unstarted[node], 0, (), 0), RESTART, budget=0))
 
-    def _number_of(self, before: int, node: int, observation: Observation) -> int:
+    def _number_of(self, before: int, node: int, observation: NodeObservation) -> int:
         """Return the number of the sequence that consists of the one `before`, and then this observation."""
         return self._sequences.setdefault((before, node, observation), len(self._sequences) + 1)
 
@@ -239,7 +239,7 @@ class Memo:
         inputs: tuple[Input, ...],
         after: NodeState,
         messages: tuple[int, ...],
-        observations: tuple[Observation, ...],
+        observations: tuple[NodeObservation, ...],
     ) -> Transition:
         reads = self.reads[Timing.NO_ORDER]
         return so_far._replace(
@@ -270,7 +270,7 @@ class ExhaustiveSearch:
         self._requests = (1 << operations) - 1
         self._reduces = memo.model.scope.table.reductions
         self._starts = [memo.start_of(node) for node in self._nodes]
-        self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[Move]] = {}
+        self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[TransitionGroup]] = {}
         self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}
         self._affordable = cache(_affordable)
         self._levels: defaultdict[int, dict[object, list[State]]] = defaultdict(dict)
@@ -339,7 +339,7 @@ class ExhaustiveSearch:
         model, name = self._model, self._nodes[node]
         return state.candidates[node], state.sent & (model.inboxes[name] | model.outboxes[name]), state.budget
 
-    def _after(self, state: State, node: int, move: Move) -> State:
+    def _after(self, state: State, node: int, move: TransitionGroup) -> State:
         sent, observations = move.effect
         history = self._memo.extended(state.history, node, observations) if observations else state.history
         candidates = (*state.candidates[:node], move.candidates, *state.candidates[node + 1 :])
@@ -348,7 +348,7 @@ class ExhaustiveSearch:
             candidates = tuple(self._affordable(each, budget) for each in candidates)
         return State(state.sent | sent, history, candidates, budget, state, node, move.effect)
 
-    def _find_moves(self, state: State, node: int) -> Work[list[Move]]:
+    def _find_moves(self, state: State, node: int) -> Work[list[TransitionGroup]]:
         """Return one move for each effect that a node can have, and each cheapest way to have it: reduction 2."""
         _, ends_by_effect = yield from self._explore_node(state, node)
         moves = []
@@ -360,7 +360,7 @@ class ExhaustiveSearch:
                         candidates = frozenset(
                             (after, had, cost - price) for after, had, cost in group if _fits(price, cost)
                         )
-                        moves.append(Move(effect, price, self._sets.setdefault(candidates, candidates)))
+                        moves.append(TransitionGroup(effect, price, self._sets.setdefault(candidates, candidates)))
         return moves
 
     def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
@@ -387,7 +387,9 @@ class ExhaustiveSearch:
                 yield
         return silent, ends_by_effect
 
-    def _take(self, candidate: Candidate, transition: Transition) -> tuple[Candidate | None, tuple[Observation, ...]]:
+    def _take(
+        self, candidate: Candidate, transition: Transition
+    ) -> tuple[Candidate | None, tuple[NodeObservation, ...]]:
         """Return the candidate after a transition, or None if its message cannot arrive again, and the observations."""
         before, had, debt = candidate
         inputs, message, after, _, observations, cost = transition
@@ -395,7 +397,7 @@ class ExhaustiveSearch:
         if message & had & arrives_once:
             return None, ()
         if message & self._requests & ~had:
-            observations = (Observation("request", self._clients[inputs[0]]), *observations)
+            observations = (NodeObservation("request", self._clients[inputs[0]]), *observations)
         if after is not before or observations or message & arrives_once:
             cost += DUPLICATE if message & had else 0
             had |= message
@@ -416,7 +418,7 @@ class ExhaustiveSearch:
         self.passed.update(*(each.passed for each in judgements))
         return frozenset[str]().union(*(each.violated for each in judgements))
 
-    def _judge(self, last: State) -> Judgement:
+    def _judge(self, last: State) -> CheckVerdicts:
         log = RunLog(self._model.scope, Recorder.in_memory())
         steps = [(node, start.observations) for node, start in enumerate(self._starts)]
         steps += reversed([(state.mover, state.effect[1]) for state, _ in _way_back(last)])

@@ -46,7 +46,7 @@ from chaosctl.node.store import NodeStore, RoleStore
 from chaosctl.node.tables import Tables
 from chaosctl.node.wire import encode
 from chaosctl.search.verify.machine import Machine
-from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 from chaosctl.support.error_messages import user_files
 
 PLAIN = frozenset({type(None), str, int, bytes, bool, float})
@@ -164,7 +164,7 @@ class SharedVariables:
     says anything about real processes.
     """
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: BoundedSystem) -> None:
         role_classes = scope.pattern.role_classes(scope.settings.broken).values()
         role_modules = {role.__module__ for role in role_classes}
         self._modules = [

@@ -34,7 +34,7 @@ from chaosctl.search.verify.exhaustive import (
 )
 from chaosctl.search.verify.live import LiveRun
 from chaosctl.search.verify.model import passing_variables
-from chaosctl.search.verify.scope import Bounds, Scope
+from chaosctl.search.verify.scope import BoundedSystem, Bounds
 
 CHOICES_PER_TURN = 300
 
@@ -148,7 +148,7 @@ class SearchWithInvariants(ExhaustiveSearch):
         return path + backwards[::-1] + ending
 
 
-def changes_by_step(scope: Scope, seed: int, steps: Sequence[Step]) -> list[str]:
+def changes_by_step(scope: BoundedSystem, seed: int, steps: Sequence[Step]) -> list[str]:
     """Return for each step of a counterexample what it does to the variables of its node, in words."""
     words: defaultdict[int, list[str]] = defaultdict(list)  # By time, because each step has an instant of its own.
     for row in LiveRun(scope, seed).play(steps).events:

@@ -20,9 +20,9 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.stepper import Timer
 from chaosctl.runner.cluster.router import Envelope, decode_envelope, decode_header, sent_row
 from chaosctl.search.verify.machine import Machine, check_sync_count, timer_length_ns
-from chaosctl.search.verify.observations import STEP_NS, Observation, RunLog, observation_in
+from chaosctl.search.verify.observations import STEP_NS, NodeObservation, RunLog, observation_in
 from chaosctl.search.verify.order import Position
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 
 _ID_FIELD = re.compile(r',"(?:msg_id|in_reply_to)":\d+')
 
@@ -43,7 +43,7 @@ class SentMessage:
 class LiveRun:
     """The nodes of one run, which starts with its `with` block."""
 
-    def __init__(self, scope: Scope, seed: int, recorder: Recorder | None = None) -> None:
+    def __init__(self, scope: BoundedSystem, seed: int, recorder: Recorder | None = None) -> None:
         self.scope = scope
         self.seed = seed
         self.log = RunLog(scope, recorder or Recorder.in_memory())
@@ -155,7 +155,7 @@ class LiveRun:
         if step.kind == "sync":
             machine.finish_sync()
         else:
-            self.log.add(step.node, Observation("crash"))
+            self.log.add(step.node, NodeObservation("crash"))
             machine.restart(*[_crash_point(step, {})] * bool(step.crash_at))
         return step
 
@@ -170,7 +170,7 @@ class LiveRun:
         machine.order.note_arrival(message.position)
         if not message.id:
             self.log.now_ns += STEP_NS
-            self.log.add(step.node, Observation("request", step.sender))
+            self.log.add(step.node, NodeObservation("request", step.sender))
             message.line = self._record_sent(decode_envelope(message.line))
             message.id = self.log.message_count
         self.log.now_ns += STEP_NS
@@ -262,4 +262,4 @@ class _LiveMachine(Machine):
         return self._run.route(self.name, line)
 
     def note_failure(self, why: str) -> None:
-        self._run.log.add(self.name, Observation("exception", why))
+        self._run.log.add(self.name, NodeObservation("exception", why))

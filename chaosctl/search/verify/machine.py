@@ -15,7 +15,7 @@ from chaosctl.runner.cluster.members import INIT_CLIENT
 from chaosctl.runner.runtimes.guard import NotInSimulationError, current_node
 from chaosctl.search.verify.left_out_ids import IdUsed
 from chaosctl.search.verify.order import LinkOrder
-from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 from chaosctl.support.error_messages import blame, summarize
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import to_ns
@@ -35,7 +35,7 @@ class Machine:
     node: Node
     after_step: Callable[[], None] | None = None
 
-    def __init__(self, scope: Scope, name: str, settings: Settings) -> None:
+    def __init__(self, scope: BoundedSystem, name: str, settings: Settings) -> None:
         self.scope = scope
         self.name = name
         self.disk = self

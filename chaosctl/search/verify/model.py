@@ -32,9 +32,9 @@ from chaosctl.runner.cluster.router import decode_envelope, decode_header, decod
 from chaosctl.search.verify.fingerprint import SharedVariables, fingerprint
 from chaosctl.search.verify.left_out_ids import mark_left_out_ids
 from chaosctl.search.verify.machine import Machine, timer_length_ns
-from chaosctl.search.verify.observations import Observation, observation_in
+from chaosctl.search.verify.observations import NodeObservation, observation_in
 from chaosctl.search.verify.order import Position
-from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 
 Input = int
 """What happens to a node: the number of a message from 0 up, or one of the following."""
@@ -110,7 +110,7 @@ class Reaction(NamedTuple):
 
     after: NodeState
     messages: tuple[int, ...]
-    observations: tuple[Observation, ...]
+    observations: tuple[NodeObservation, ...]
     only_ends_a_task: bool
     """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
     points: tuple[PassedPoint, ...]
@@ -133,10 +133,10 @@ def passing_variables(state: NodeState, inputs: tuple[Input, ...]) -> set[bytes]
     return passed - {before, state.variables}
 
 
-class Model:
+class StateSpace:
     """The states and messages that are known so far. A set of messages is an integer with one bit for each."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: BoundedSystem) -> None:
         self.scope = scope
         self.shared_variables = SharedVariables(scope)
         self.messages: list[ModelMessage] = []
@@ -341,7 +341,9 @@ class ModelMachine(Machine):
     scheduler_class = _ModelStepper
     node: ModelNode
 
-    def __init__(self, model: Model, name: str, *, has_clock: bool, message_ids: Iterator[int] | None = None) -> None:
+    def __init__(
+        self, model: StateSpace, name: str, *, has_clock: bool, message_ids: Iterator[int] | None = None
+    ) -> None:
         super().__init__(model.scope, name, model.scope.settings)
         self.model = model
         self.has_clock = has_clock
@@ -353,7 +355,7 @@ class ModelMachine(Machine):
         self._due_ns: dict[Timer, int] = {}
         self._random: _FixedRandom | None = None
         self._messages: list[ModelMessage] = []
-        self._observations: list[Observation] = []
+        self._observations: list[NodeObservation] = []
         self.variables = b""
         """As JSON, if the pattern has invariants. Empty while the node is starting."""
         self.shown: frozenset[bytes] = frozenset()
@@ -361,13 +363,13 @@ class ModelMachine(Machine):
         if model.scope.pattern.invariants:
             self.after_step = self._note_variables
 
-    def take(self, taken: Input) -> tuple[list[ModelMessage], list[Observation]]:
+    def take(self, taken: Input) -> tuple[list[ModelMessage], list[NodeObservation]]:
         """Apply an input. Return the node's messages to other nodes, and what checks could read."""
         self._messages, self._observations, self.points = [], [], []
         self.shown = frozenset()
         if taken == RESTART:
             if self.incarnation >= 0:
-                self._observations.append(Observation("crash"))
+                self._observations.append(NodeObservation("crash"))
             self.restart(*[ArmedPoint(EVERY_POINT, EVERY_PASS, "report")] * bool(self.scope.limits.crashes))
         elif taken == SYNC:
             self.finish_sync()
@@ -423,7 +425,7 @@ class ModelMachine(Machine):
         return None
 
     def note_failure(self, why: str) -> None:
-        self._observations.append(Observation("exception", why))
+        self._observations.append(NodeObservation("exception", why))
         self.variables = b""
 
     def note_timer(self, timer: Timer) -> None:

@@ -23,7 +23,7 @@ from chaosctl.runner.cluster.router import Envelope, decode_header, decode_objec
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Outcome
-from chaosctl.search.verify.scope import CannotVerify, Scope
+from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 from chaosctl.support.units import NS_PER_MS
 
 STEP_NS = NS_PER_MS
@@ -40,7 +40,7 @@ _decode_event = msgspec.json.Decoder(EventReport).decode
 CRASH = Crash()
 
 
-class Observation(NamedTuple):
+class NodeObservation(NamedTuple):
     """Something that a check could read about a node."""
 
     kind: Literal["event", "request", "answer", "crash", "ready", "exception"]
@@ -49,16 +49,16 @@ class Observation(NamedTuple):
     body: bytes = b""
 
 
-def observation_in(envelope: Envelope, scope: Scope) -> Observation | None:
+def observation_in(envelope: Envelope, scope: BoundedSystem) -> NodeObservation | None:
     """Return what a line of a node shows to the checks, if anything. Raises CannotVerify if it is for nobody."""
     if envelope.dest not in (RUNNER, INIT_CLIENT, *scope.requests, *scope.nodes):
         raise CannotVerify(f"{envelope.src} sent a message to {envelope.dest!r}, which is neither a node nor a client.")
     if envelope.dest == RUNNER and decode_header(envelope.body).type == "event":
-        return Observation("event", _decode_event(envelope.body).event, bytes(envelope.body))
+        return NodeObservation("event", _decode_event(envelope.body).event, bytes(envelope.body))
     if envelope.dest == INIT_CLIENT and decode_header(envelope.body).type == "init_ok":
-        return Observation("ready")
+        return NodeObservation("ready")
     if envelope.dest in scope.requests and decode_header(envelope.body).in_reply_to == 1:
-        return Observation("answer", envelope.dest, bytes(envelope.body))
+        return NodeObservation("answer", envelope.dest, bytes(envelope.body))
     return None
 
 
@@ -69,7 +69,7 @@ class RunLog:
     and the shortest is the hardest to explain, so this covers every delay between clients and nodes.
     """
 
-    def __init__(self, scope: Scope, recorder: Recorder) -> None:
+    def __init__(self, scope: BoundedSystem, recorder: Recorder) -> None:
         self.recorder = recorder
         self.now_ns = 0
         self.message_count = 0
@@ -82,7 +82,7 @@ class RunLog:
         for node in scope.nodes:
             self._record_runner_event(Started, node)
 
-    def add(self, node: str, observation: Observation, cause: int = 0, timer: int = 0) -> None:
+    def add(self, node: str, observation: NodeObservation, cause: int = 0, timer: int = 0) -> None:
         """Record an observation at `now_ns`. `cause` and `timer` are those of an event, as in `EventRow`."""
         kind, name, body = observation
         if kind == "event":
@@ -139,18 +139,18 @@ class RunLog:
         self.recorder.event(row)
 
 
-class Judgement(NamedTuple):
+class CheckVerdicts(NamedTuple):
     """The names of the checks that a run has violated, and of those that compared something and passed."""
 
     violated: frozenset[str]
     passed: frozenset[str]
 
-    def of(self, names: list[str]) -> "Judgement":
+    def of(self, names: list[str]) -> "CheckVerdicts":
         """Return the part about these checks."""
         return _shared_judgement(self.violated.intersection(names), self.passed.intersection(names))
 
 
-_shared_judgement = cache(Judgement)  # A search keeps very many, of which few differ.
+_shared_judgement = cache(CheckVerdicts)  # A search keeps very many, of which few differ.
 
 
 class Reads(NamedTuple):
@@ -159,7 +159,7 @@ class Reads(NamedTuple):
     names: frozenset[EventName] = frozenset()
     logs: frozenset[str] = frozenset()
 
-    def includes(self, observation: Observation) -> bool:
+    def includes(self, observation: NodeObservation) -> bool:
         kind = observation.kind
         if kind in ("request", "answer"):
             return "operations" in self.logs
@@ -177,7 +177,7 @@ class Judge:
     the order as its `Timing` says. The search has to judge only one of them.
     """
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: BoundedSystem) -> None:
         names = checks_of_prefix(scope.plan.subject.check_names, scope.info)
         self.checks = {name: load_check(name, pattern=scope.info.pattern) for name in names}
         self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
@@ -190,7 +190,7 @@ class Judge:
             timing: [name for name, check in self.checks.items() if timing_of(check) is timing] for timing in self.reads
         }
 
-    def judge(self, rows: Recording, *, has_messages: bool) -> Judgement:
+    def judge(self, rows: Recording, *, has_messages: bool) -> CheckVerdicts:
         """Return what the checks say. Raises the exception of a check that the user wrote."""
         recording = _WatchedRecording(rows.info, rows.operations, rows.events, rows.faults, rows.messages)
         asked_for = names_read(recording)
@@ -211,7 +211,7 @@ class Judge:
                 elif result.result is Verdict.PASS and (not result.counts or any(result.counts.values())):
                     compared.add(name)
             self.reads[timing] = Reads(self.reads[timing].names | asked_for, self.reads[timing].logs | logs_read)
-        return Judgement(frozenset(violated), frozenset(compared))
+        return CheckVerdicts(frozenset(violated), frozenset(compared))
 
 
 class _WatchedLog:

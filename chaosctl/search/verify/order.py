@@ -13,7 +13,7 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Self
 
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 
 
 class Position(NamedTuple):
@@ -29,7 +29,7 @@ class Position(NamedTuple):
 class LinkOrder:
     """The ends of all links at one node. A message without a position may arrive at any time."""
 
-    scope: Scope
+    scope: BoundedSystem
     sent: Counter[str] = field(default_factory=Counter)
     arrived: Counter[str] = field(default_factory=Counter)
     broken_to: frozenset[str] = frozenset()

@@ -10,7 +10,7 @@ from random import Random
 
 from chaosctl.analysis.history.files.search_documents import Step
 from chaosctl.search.verify.live import LiveRun
-from chaosctl.search.verify.scope import Scope
+from chaosctl.search.verify.scope import BoundedSystem
 
 MAX_STEPS = 60
 
@@ -18,7 +18,7 @@ RARE_STEP_WEIGHT = 0.1
 """How likely a step that counts towards a bound is, if the first arrival of a message has the weight 1."""
 
 
-def random_run(scope: Scope, random: Random) -> LiveRun:
+def random_run(scope: BoundedSystem, random: Random) -> LiveRun:
     """Return a run that has ended, and in which each step was drawn."""
     left = Counter(scope.limits._asdict())
     with LiveRun(scope, seed=random.getrandbits(16)) as run:

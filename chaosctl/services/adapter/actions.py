@@ -14,7 +14,7 @@ import msgspec
 from chaosctl.experiment.placeholders import PID
 from chaosctl.node.messages import Act
 from chaosctl.services.adapter.driver import Instructions, SystemDriver
-from chaosctl.services.adapter.guard import Guard
+from chaosctl.services.adapter.guard import ProcessGuard
 from chaosctl.services.adapter.service_programs import ServicePrograms, folder_and_variables
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.masking import expand, mask, mask_bytes
@@ -36,7 +36,7 @@ class Actions(msgspec.Struct, frozen=True):
     instructions: Instructions
     driver: SystemDriver
     programs: ServicePrograms
-    guard: Guard
+    guard: ProcessGuard
 
     def attempt(self, act: Act) -> str:
         """Do an action, and return its error without secrets, or "" if it has succeeded."""

@@ -39,10 +39,10 @@ from chaosctl.services.adapter.actions import Actions
 from chaosctl.services.adapter.driver import Instructions, SystemDriver
 from chaosctl.services.adapter.file_damage import damage_file, data_files
 from chaosctl.services.adapter.file_watcher import FileWatcher
-from chaosctl.services.adapter.guard import Finding, Guard
+from chaosctl.services.adapter.guard import GuardNotice, ProcessGuard
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.adapter.workers import PinningUnderLoad, WorkerPool
+from chaosctl.services.adapter.workers import PinningUnderLoad, ThreadPool
 from chaosctl.services.linux.addresses import has_listener, split_address
 from chaosctl.services.linux.disk_errors import DiskErrors
 from chaosctl.services.linux.file_steps import STEP_CALLS
@@ -100,7 +100,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
     clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
     files = FileWatcher(data_folder, settings.armed, output.tell_runner, is_restart=not is_first_start)
     interceptors = (files, disk_errors) if disk.calls >= STEP_CALLS else (disk_errors,)
-    guard = Guard(
+    guard = ProcessGuard(
         instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, interceptors, clock
     )
     if is_first_start:
@@ -175,7 +175,7 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
 def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions: Actions, output: _Output) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     driver, programs = actions.driver, actions.programs
-    workers = WorkerPool(driver.system.max_clients)
+    workers = ThreadPool(driver.system.max_clients)
     pinning = PinningUnderLoad()
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
@@ -359,7 +359,7 @@ class _Output:
         self._send(RUNNER, {"type": "file_damaged", "file": name, "offset": offset})
         self.flush()
 
-    def report_connection(self, finding: Finding, address: str) -> None:
+    def report_connection(self, finding: GuardNotice, address: str) -> None:
         why = finding.template.format(node=self._node, address=address)
         self._send(RUNNER, {"type": "connection", "effect": finding.effect, "address": address, "why": why})
 

@@ -2,7 +2,7 @@
 
     start = ["./mine", "--listen", "{listen:7000}", "--join {peer:7000}"]
 
-The program itself keeps running, so `service_programs.py` starts it. A `Command` ends: a migration, or a query.
+The program itself keeps running, so `service_programs.py` starts it. An `ExternalCommand` ends: a migration or a query.
 """
 
 import os
@@ -65,7 +65,7 @@ def fill_command(templates: list[str], values: PlaceholderValues, node: ServerNo
     return arguments
 
 
-class Command(msgspec.Struct, frozen=True):
+class ExternalCommand(msgspec.Struct, frozen=True):
     """A program that runs to its end. Errors call it `name`.
 
     A failure becomes one line for the user, such as "migrate failed with status 1: ERROR: relation exists".

@@ -20,7 +20,7 @@ from typing import Any
 
 from chaosctl.node.file_points import HOLD_S, NUMBER, RECOVERY, FileStep, matches
 from chaosctl.node.host import ArmedPoint
-from chaosctl.services.linux.call_filter import Call, answer, signals_interrupt_held_calls
+from chaosctl.services.linux.call_filter import SystemCall, answer, signals_interrupt_held_calls
 from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, step_of
 from chaosctl.services.linux.unsynced import note_tail, tear_at
 from chaosctl.support.capabilities import access_to_process
@@ -74,7 +74,7 @@ class FileWatcher:
         with self._lock:
             self._counts.clear()
 
-    def intercept(self, filter_fd: int, call: Call) -> bool:
+    def intercept(self, filter_fd: int, call: SystemCall) -> bool:
         """Note a call, and return whether it is held. Otherwise the caller must answer it."""
         found = self._inspect(call) if call.name in STEP_CALLS else None
         if isinstance(found, UnseenWrites):
@@ -91,7 +91,7 @@ class FileWatcher:
             self._remember(step)
         return False
 
-    def _hold_if_due(self, step: FileStep, filter_fd: int, call: Call) -> bool:
+    def _hold_if_due(self, step: FileStep, filter_fd: int, call: SystemCall) -> bool:
         """Count a step, and return whether a crash is due at it. Its call then stays without an answer."""
         self._count(step)
         for armed, side in self._due_points(step):
@@ -114,7 +114,7 @@ class FileWatcher:
             self._synced_sizes[step.path] = size if synced_size is None else synced_size
         return step.call == "sync" and synced_size is not None and tear_at(synced_size, size) is not None
 
-    def _inspect(self, call: Call) -> FileStep | UnseenWrites | None:
+    def _inspect(self, call: SystemCall) -> FileStep | UnseenWrites | None:
         try:
             with access_to_process(call.thread_id):
                 return step_of(call, self._folder)
@@ -133,7 +133,7 @@ class FileWatcher:
                     due.append((armed, side))
         return due
 
-    def _stop_at(self, armed: ArmedPoint, step: FileStep, side: str, filter_fd: int, call: Call) -> None:
+    def _stop_at(self, armed: ArmedPoint, step: FileStep, side: str, filter_fd: int, call: SystemCall) -> None:
         """Stop the programs before or after the held call, and ask the runner to kill them."""
         with self._lock:
             if armed not in self._passes:  # The runner has given up on this point meanwhile.

@@ -30,7 +30,7 @@ import psutil
 
 from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.call_filter import Call, Destination, answer, filter_this_thread, next_call
+from chaosctl.services.linux.call_filter import Destination, SystemCall, answer, filter_this_thread, next_call
 from chaosctl.services.linux.disk_errors import DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
@@ -55,7 +55,7 @@ SYSTEM_SOCKETS = re.compile(
 T = TypeVar("T")
 
 
-class Finding(NamedTuple):
+class GuardNotice(NamedTuple):
     """What the runner is told. A `gap` keeps a search from passing, and `stop` ends the run."""
 
     effect: Literal["note", "gap", "stop"]
@@ -66,12 +66,16 @@ _ADVICE = (
     "Give it the address of a service, such as {{db:5432}}. "
     'If it may change the data there, set [system] allow = ["{address}"].'
 )
-PREVENTED = Finding("stop", "{node} tried to reach {address}, outside the experiment. Nothing was sent. " + _ADVICE)
-CONNECTED = Finding("stop", "{node} reached {address}, outside the experiment, and may have changed data. " + _ADVICE)
-PEER = Finding("gap", "{node} is connected to {address}, past chaosctl and its faults.")
-ALLOWED = Finding("note", "{node} is connected to {address}, which system.allow permits. No fault applies there.")
-UNREADABLE = Finding("note", "chaosctl may not inspect a process of {node}, so it could not keep it from real servers.")
-UNGUARDED = Finding(
+PREVENTED = GuardNotice("stop", "{node} tried to reach {address}, outside the experiment. Nothing was sent. " + _ADVICE)
+CONNECTED = GuardNotice(
+    "stop", "{node} reached {address}, outside the experiment, and may have changed data. " + _ADVICE
+)
+PEER = GuardNotice("gap", "{node} is connected to {address}, past chaosctl and its faults.")
+ALLOWED = GuardNotice("note", "{node} is connected to {address}, which system.allow permits. No fault applies there.")
+UNREADABLE = GuardNotice(
+    "note", "chaosctl may not inspect a process of {node}, so it could not keep it from real servers."
+)
+UNGUARDED = GuardNotice(
     "note",
     "On this machine, chaosctl cannot keep your programs from real servers, such as one at localhost:6379. "
     "It stops when it sees such a connection, but can miss a short one. It does not check the scenario.",
@@ -88,14 +92,14 @@ class Boundary(msgspec.Struct, frozen=True):
     reports_peers: bool
 
 
-class Guard:
+class ProcessGuard:
     """Watches the processes that are started through `run`. Without a boundary, disk or clock, it watches nothing."""
 
     def __init__(
         self,
         boundary: Boundary | None,
         disk: SlowDisk | None,
-        report: Callable[[Finding, str], None],
+        report: Callable[[GuardNotice, str], None],
         abort: Callable[[str], NoReturn],
         interceptors: Sequence[FileWatcher | DiskErrors] = (),
         clock: WallClock | None = None,
@@ -105,7 +109,7 @@ class Guard:
         self._report = report
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
-        self._connects: SimpleQueue[Call] = SimpleQueue()  # Each thread of a program waits for at most one.
+        self._connects: SimpleQueue[SystemCall] = SimpleQueue()  # Each thread of a program waits for at most one.
         calls = set(disk.calls if disk else ()) | set(CLOCK_CALLS if clock else ())
         if boundary:
             self._destinations = Destinations(boundary, report)
@@ -185,7 +189,7 @@ class Guard:
 class Destinations:
     """Tells on which side of a boundary the destination of a connection is."""
 
-    def __init__(self, boundary: Boundary, report: Callable[[Finding, str], None]) -> None:
+    def __init__(self, boundary: Boundary, report: Callable[[GuardNotice, str], None]) -> None:
         self._boundary = boundary
         self._report = report
         self._accepted: set[Destination] = set()

@@ -24,11 +24,11 @@ import msgspec
 from chaosctl.experiment.placeholders import fill, fill_text, write_filled
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter import sqlite_files
-from chaosctl.services.adapter.commands import ABSOLUTE_PATH, Command, fill_command, node_values
+from chaosctl.services.adapter.commands import ABSOLUTE_PATH, ExternalCommand, fill_command, node_values
 from chaosctl.services.adapter.http.exchange import Exchange
 from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body
 from chaosctl.services.adapter.http.messages import Response
-from chaosctl.services.adapter.http.operations import Operation, Operations, OwnOperations, StandardOperations
+from chaosctl.services.adapter.http.operations import HttpOperations, Operation, OwnOperations, StandardOperations
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.containers.container import join_sockets
@@ -50,7 +50,7 @@ LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 class OnceProgram(msgspec.Struct, frozen=True):
     """A service with `once = true`, such as a migration. The runner gives it to one node only."""
 
-    command: Command
+    command: ExternalCommand
     files: dict[str, str]
     """As in `ProgramOptions`."""
 
@@ -81,7 +81,7 @@ class Program(System):
     Options = ProgramOptions
     options: ProgramOptions
     max_clients: ClassVar[int] = 1024
-    operations_class: ClassVar[type[Operations]] = StandardOperations
+    operations_class: ClassVar[type[HttpOperations]] = StandardOperations
 
     def __init__(self, node: ServerNode, options: ProgramOptions, timeout: float) -> None:
         super().__init__(node, options, timeout)
@@ -266,7 +266,7 @@ class Program(System):
                 join_sockets(runner, program)
 
     def _query_command(self, words: list[str]) -> list[object]:
-        command = Command(
+        command = ExternalCommand(
             name=words[0],
             words=self.node.container.command_inside(*words) if self.node.container else words,
             folder=self.options.folder,

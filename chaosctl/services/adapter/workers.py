@@ -23,7 +23,7 @@ SAMPLE_OPERATIONS = 200
 """The rate is measured over this many operations, so that a short burst does not count."""
 
 
-class WorkerPool:
+class ThreadPool:
     """Runs jobs in at most `max_threads` threads, which start on demand. Only one thread may call the methods."""
 
     def __init__(self, max_threads: int) -> None:

@@ -4,8 +4,8 @@ Nodes run on trio, which the drivers do not support, so every call runs in a wor
 cancelled. Instead, cancelling a call shuts down its socket, which wakes the thread. The connection is then *abandoned*:
 its state is unknown, and it is never used again.
 
-`Connection` does this for one connection, and `Pool` reuses several. A fault can cut a node's `ServerLink`, which
-abandons all its connections at once.
+`BackendConnection` does this for one connection, and `ConnectionPool` reuses several. A fault can cut a node's
+`ServerLink`, which abandons all its connections at once.
 """
 
 import socket
@@ -44,7 +44,7 @@ class ServerLink:
 
     def __init__(self) -> None:
         self.is_cut = False
-        self._connections: WeakSet[Connection] = WeakSet()
+        self._connections: WeakSet[BackendConnection] = WeakSet()
 
     def cut(self) -> None:
         """Break all connections, and refuse new ones."""
@@ -55,11 +55,11 @@ class ServerLink:
     def heal(self) -> None:
         self.is_cut = False
 
-    def add(self, connection: "Connection") -> None:
+    def add(self, connection: "BackendConnection") -> None:
         self._connections.add(connection)
 
 
-class Connection:
+class BackendConnection:
     """An async wrapper around a driver's connection. It connects on the first call."""
 
     def __init__(self, connector: Connector, limiter: trio.CapacityLimiter, link: ServerLink | None = None) -> None:
@@ -112,7 +112,7 @@ class Connection:
                 self.close()
 
 
-class Answer(NamedTuple, Generic[T]):
+class RetriedResult(NamedTuple, Generic[T]):
     """The result of a call that was repeated until the server answered."""
 
     value: T
@@ -120,7 +120,7 @@ class Answer(NamedTuple, Generic[T]):
     """Whether an earlier attempt lost its connection, and so may have taken effect too."""
 
 
-class Pool:
+class ConnectionPool:
     """Up to `size` reusable connections. `ping` raises ConnectionLost unless a connection works."""
 
     def __init__(self, connector: Connector, ping: Callable[..., None], size: int, link: ServerLink) -> None:
@@ -129,9 +129,9 @@ class Pool:
         self._link = link
         self._free_slots = trio.Semaphore(size)
         self._limiter = trio.CapacityLimiter(size)
-        self._idle: list[Connection] = []
+        self._idle: list[BackendConnection] = []
 
-    async def acquire(self, first_call: Callable[..., None], *arguments: Any) -> Connection:
+    async def acquire(self, first_call: Callable[..., None], *arguments: Any) -> BackendConnection:
         """Return a connection on which `first_call` has succeeded.
 
         Idle connections may have broken in a server crash, and are skipped. Raises ConnectionLost if a new one fails
@@ -142,7 +142,9 @@ class Pool:
         try:
             while not is_acquired:
                 is_new = not self._idle
-                connection = Connection(self._connector, self._limiter, self._link) if is_new else self._idle.pop()
+                connection = (
+                    BackendConnection(self._connector, self._limiter, self._link) if is_new else self._idle.pop()
+                )
                 try:
                     await connection.call(first_call, *arguments)
                     is_acquired = True
@@ -155,7 +157,7 @@ class Pool:
                 self._free_slots.release()
         return connection
 
-    def release(self, connection: Connection, *, is_usable: bool) -> None:
+    def release(self, connection: BackendConnection, *, is_usable: bool) -> None:
         """Give back a connection. One that is not usable is abandoned."""
         if is_usable:
             self._idle.append(connection)
@@ -163,7 +165,7 @@ class Pool:
             connection.abandon()
         self._free_slots.release()
 
-    async def call_until_answered(self, function: Callable[..., T], *arguments: Any) -> Answer[T]:
+    async def call_until_answered(self, function: Callable[..., T], *arguments: Any) -> RetriedResult[T]:
         """Repeat a call until the server answers, however long that takes."""
         was_repeated = False
         while True:
@@ -177,7 +179,7 @@ class Pool:
             try:
                 value = await connection.call(function, *arguments)
                 is_usable = True
-                return Answer(value, was_repeated)
+                return RetriedResult(value, was_repeated)
             except ConnectionLost:
                 was_repeated = True
             finally:

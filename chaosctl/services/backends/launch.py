@@ -26,7 +26,7 @@ def database_address(kind: str, folder: Path) -> str:
 
 @dataclass(frozen=True)
 class BackendServer:
-    """The runner's `Server`: PostgreSQL, MariaDB or Redis with its data in `folder`, where Redis also listens."""
+    """The runner's `BackendKind`: PostgreSQL, MariaDB or Redis with its data in `folder`, where Redis also listens."""
 
     kind: str
     folder: Path

@@ -23,11 +23,11 @@ import trio
 
 from chaosctl.node.database import LOCK_TIMEOUT_OPTION, LocalTransaction
 from chaosctl.node.incarnation import Incarnation
-from chaosctl.node.messages import ErrorCode, RpcError, Timer
+from chaosctl.node.messages import ErrorCode, RpcError, TimerSetting
 from chaosctl.node.points import Point
 from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, HeldEvent
 from chaosctl.node.role import LockTimeout, WriteCallback
-from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
+from chaosctl.services.backends.connection import BackendConnection, ConnectionLost, ConnectionPool, ServerLink
 from chaosctl.services.backends.dialect import Deadlock, Dialect, StatementRejected, load_dialect
 from chaosctl.services.backends.intent_log import IntentLog, Step
 
@@ -63,8 +63,8 @@ class SqlDatabase:
         self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
         self._busy_gids: dict[str, trio.Event] = {}  # Each is set when the statement in progress ends.
 
-        self._transaction_pool = Pool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
-        self._finisher_pool = Pool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
+        self._transaction_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
+        self._finisher_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
 
     async def open(self) -> None:
         """Wait for the server, load the in-doubt transactions, and send the events that a crash held back."""
@@ -99,7 +99,7 @@ class SqlDatabase:
             return await transaction.connection.call(function, *arguments)
         except LockTimeout as timeout:
             if not isinstance(timeout, Deadlock):
-                timeout.timer = Timer(LOCK_TIMEOUT_OPTION, self._server_lock_timeout_s())
+                timeout.timer = TimerSetting(LOCK_TIMEOUT_OPTION, self._server_lock_timeout_s())
             raise
         except StatementRejected as rejection:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
@@ -114,7 +114,7 @@ class SqlDatabase:
         step_s = self.dialect.lock_timeout_step_s
         return step_s * max(1, ceil(round(self._clock.true_seconds(self._lock_timeout) / step_s, 6)))
 
-    async def _begin(self, gid: str | None) -> Connection:
+    async def _begin(self, gid: str | None) -> BackendConnection:
         try:
             return await self._transaction_pool.acquire(self.dialect.begin, gid, self._server_lock_timeout_s())
         except ConnectionLost as lost:
@@ -296,7 +296,7 @@ class SqlDatabase:
 class SqlTransaction(LocalTransaction):
     """A transaction that takes its locks on the server and buffers its writes until the end."""
 
-    def __init__(self, database: SqlDatabase, connection: Connection, gid: str | None) -> None:
+    def __init__(self, database: SqlDatabase, connection: BackendConnection, gid: str | None) -> None:
         super().__init__(database, gid)
         self.connection = connection
         self.held = EventBuffer()

@@ -18,7 +18,7 @@ from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.points import Point
 from chaosctl.node.reporter import HeldEvent
 from chaosctl.node.wire import encode, value_decoder
-from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
+from chaosctl.services.backends.connection import RETRY_S, BackendConnection, ConnectionLost
 from chaosctl.services.backends.redis import Client, RedisConnector, translate_errors
 
 EVENT_TABLE = "told"
@@ -111,7 +111,7 @@ class StreamStore:
 
     async def _write(self, changes: dict[str, bytes | None]) -> None:
         replacements = [
-            Change(self._stream_of(key), key, self._entry_ids.get(key, []), value) for key, value in changes.items()
+            KeyChange(self._stream_of(key), key, self._entry_ids.get(key, []), value) for key, value in changes.items()
         ]
         new_ids = await self._connection.call(_replace, replacements)
         for change, new_id in zip(replacements, new_ids, strict=True):
@@ -158,8 +158,8 @@ class StreamStore:
         self._connection.abandon()
         self._connection = self._new_connection()
 
-    def _new_connection(self) -> Connection:
-        return Connection(self._connector, trio.CapacityLimiter(1))
+    def _new_connection(self) -> BackendConnection:
+        return BackendConnection(self._connector, trio.CapacityLimiter(1))
 
 
 # The commands to Redis. They block, and raise ConnectionLost.
@@ -168,7 +168,7 @@ UNUSED_ID = b"0-1"
 """No entry has this id, so deleting it does nothing."""
 
 
-class Change(NamedTuple):
+class KeyChange(NamedTuple):
     """Replaces the stream entries of one key. A `value` of None deletes the key."""
 
     stream: str
@@ -177,7 +177,7 @@ class Change(NamedTuple):
     value: bytes | None
 
 
-class Entry(NamedTuple):
+class StreamEntry(NamedTuple):
     """A stream entry that stores the value of a key."""
 
     id: bytes
@@ -186,15 +186,15 @@ class Entry(NamedTuple):
 
 
 @translate_errors()
-def _read_all(client: Client, prefix: str) -> list[Entry]:
+def _read_all(client: Client, prefix: str) -> list[StreamEntry]:
     """Return every entry in the streams that start with `prefix`, in stream order."""
     names = sorted(client.scan_iter(f"{prefix}*", count=1000))
     entries = [entry for name in names for entry in client.xrange(name)]
-    return [Entry(entry_id, fields[b"key"].decode(), fields[b"value"]) for entry_id, fields in entries]
+    return [StreamEntry(entry_id, fields[b"key"].decode(), fields[b"value"]) for entry_id, fields in entries]
 
 
 @translate_errors()
-def _replace(client: Client, changes: Iterable[Change]) -> list[bytes]:
+def _replace(client: Client, changes: Iterable[KeyChange]) -> list[bytes]:
     """Apply the changes atomically, and return the new id for each (empty for a deletion).
 
     Redis runs the commands between MULTI and EXEC as one transaction. We send them by hand, because the driver's

@@ -22,7 +22,7 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import MessageT
 from chaosctl.node.wire import encode, value_decoder
-from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
+from chaosctl.services.backends.connection import RETRY_S, BackendConnection, ConnectionLost
 from chaosctl.services.backends.redis import Client, RedisConnector, translate_errors
 
 MAX_CONCURRENT_CALLS = 16
@@ -46,7 +46,7 @@ class StreamBroker:
         self._incarnation = incarnation
         self._role = role
         self._limiter = trio.CapacityLimiter(MAX_CONCURRENT_CALLS)
-        self._idle: list[Connection] = []
+        self._idle: list[BackendConnection] = []
 
     async def publish(self, queue: str, body: Message, name: str, point: str = "publish") -> bool:
         """Publish a message and wait for the broker's acknowledgement. Raises RpcError if none comes.
@@ -57,7 +57,7 @@ class StreamBroker:
         await self._incarnation.points.reach(crash_point.pre)
         payload = encode(_Envelope(self._incarnation.node_id, name, msgspec.Raw(encode(body))))
 
-        connection = self._idle.pop() if self._idle else Connection(self._connector, self._limiter)
+        connection = self._idle.pop() if self._idle else BackendConnection(self._connector, self._limiter)
         try:
             await connection.call(publish, queue, name, payload)
         except ConnectionLost as lost:
@@ -75,7 +75,7 @@ class StreamBroker:
     async def _consume(self, queue: str, kind: type[MessageT], handle: Callable[[MessageT], Awaitable[bool]]) -> None:
         """Hand the messages of a queue to `handle` for ever, and connect again whenever Redis has gone."""
         while True:
-            connection = Connection(self._connector, self._limiter)
+            connection = BackendConnection(self._connector, self._limiter)
             try:
                 await connection.call(create_queue, queue)
                 while True:
@@ -87,7 +87,7 @@ class StreamBroker:
                 connection.abandon()
             await trio.sleep(RETRY_S)
 
-    async def _acknowledge(self, connection: Connection, queue: str, entry_id: bytes) -> None:
+    async def _acknowledge(self, connection: BackendConnection, queue: str, entry_id: bytes) -> None:
         crash_point = Point.of(self._role, "acknowledge")
         await self._incarnation.points.reach(crash_point.pre)
         await connection.call(acknowledge, queue, entry_id)
@@ -112,7 +112,7 @@ def _decode(payload: bytes, kind: type[MessageT]) -> MessageT:
 # The commands to Redis. They block, and raise ConnectionLost.
 
 
-class Delivery(NamedTuple):
+class QueuedMessage(NamedTuple):
     """A message from a queue. `entry_id` serves to acknowledge it."""
 
     entry_id: bytes
@@ -136,7 +136,7 @@ def publish(client: Client, queue: str, name: str, payload: bytes) -> None:
 
 
 @translate_errors()
-def fetch(client: Client, queue: str) -> list[Delivery]:
+def fetch(client: Client, queue: str) -> list[QueuedMessage]:
     """Return the messages that are due for redelivery. If there are none, wait up to FETCH_WAIT_MS for new ones."""
     try:
         _cursor, entries, *_ = client.xautoclaim(queue, GROUP, CONSUMER, REDELIVER_MS, count=FETCH_BATCH_SIZE)
@@ -149,7 +149,7 @@ def fetch(client: Client, queue: str) -> list[Delivery]:
             raise
         create_queue(client, queue)
         return []
-    return [Delivery(entry_id, fields[b"posted"]) for entry_id, fields in entries]
+    return [QueuedMessage(entry_id, fields[b"posted"]) for entry_id, fields in entries]
 
 
 @translate_errors()

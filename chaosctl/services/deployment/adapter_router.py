@@ -8,7 +8,7 @@ from functools import partial
 
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
-from chaosctl.runner.cluster.router import DropReason, Envelope, Header, Listener, Router
+from chaosctl.runner.cluster.router import DropReason, Envelope, Listener, Router, RoutingFields
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.services.requests.traffic import Traffic
 
@@ -34,7 +34,7 @@ class AdapterRouter(Router):
         self._journal.message_count += 1
         return self._journal.message_count
 
-    def send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
+    def send(self, sender: str, envelope: Envelope, header: RoutingFields, line: bytes) -> None:
         """Route a request or its answer.
 
         If a fault resets a labelled message, the client learns that at once, as with TCP, and does not wait for its

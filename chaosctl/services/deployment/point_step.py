@@ -29,7 +29,7 @@ from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recording.clock import POLL_NS
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority
-from chaosctl.services.experiment.step import Step, is_clean_stop
+from chaosctl.services.experiment.step import FaultStep, is_clean_stop
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 
 POINT_WAIT_NS = 8 * NS_PER_S
@@ -48,7 +48,7 @@ MAX_RETURN_NS = 10 * NS_PER_S
 """How long the new majority may take to start, and then to serve. Some systems do neither until all nodes have met."""
 
 
-def lag_name(step: Step) -> str:
+def lag_name(step: FaultStep) -> str:
     """Return the name of the fault that keeps a minority down before a crash with the sole copy."""
     return f"lag-before-{step.name}"
 
@@ -57,7 +57,7 @@ def lag_name(step: Step) -> str:
 class PointStep:
     """One such step, with the parts of its run."""
 
-    step: Step
+    step: FaultStep
     schedule: Schedule
     recovery: Recovery
     majority: Majority

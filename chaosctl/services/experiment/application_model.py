@@ -11,7 +11,7 @@ from typing import ClassVar, Literal
 from pydantic import Field
 
 from chaosctl.experiment.model import Experiment, WorkloadTable
-from chaosctl.experiment.table import Table
+from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Duration, TomlTable
 from chaosctl.services.experiment.model import ServiceExpect, ServiceExperiment, tables_at
@@ -23,7 +23,7 @@ APPLICATION_WORKLOAD = "application"
 QUERY_SOURCES = ("sql", "redis", "queue", "get", "command")
 
 
-class QueryTable(Table):
+class QueryTable(TableModel):
     """Reads from an application, with one of `sql`, `redis`, `queue`, `get` and `command`."""
 
     sql: str | None = None

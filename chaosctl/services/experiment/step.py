@@ -34,7 +34,7 @@ NEVER = When(point="write *:pre", nth=10**9)
 """A crash that waits for this only makes clients write, for as long as any other one would wait for its point."""
 
 
-class Step(NamedTuple):
+class FaultStep(NamedTuple):
     """What happens between two recoveries. Each of its faults has a name."""
 
     fault: FaultTable
@@ -44,7 +44,7 @@ class Step(NamedTuple):
     """The rest of a chain."""
 
     @classmethod
-    def of(cls, faults: Sequence[FaultTable]) -> "Step":
+    def of(cls, faults: Sequence[FaultTable]) -> "FaultStep":
         """Return the step of faults that are known to belong together."""
         first, *others = faults
         return reduce(cls.followed_by, cast("list[Crash | Operator]", others), cls(first))
@@ -61,7 +61,7 @@ class Step(NamedTuple):
             return isinstance(self.fault, Crash) and not self.fault.is_failover()
         return isinstance(last, Crash) and bool(last.file_point and last.target)
 
-    def followed_by(self, fault: Crash | Operator) -> "Step":
+    def followed_by(self, fault: Crash | Operator) -> "FaultStep":
         return self._replace(later=(*self.later, cast("Crash", fault))) if self.second else self._replace(second=fault)
 
     @property
@@ -82,7 +82,7 @@ class Step(NamedTuple):
         is_slow_disk = isinstance(self.fault, Disk) and self.fault.mode == "slow"
         return is_slow_disk and (self.second is not None or self.fault.adaptive)
 
-    def with_follower(self, node: str) -> "Step":
+    def with_follower(self, node: str) -> "FaultStep":
         """Return it with this node in place of the word "follower". Without a node, the word stays."""
         if not node:
             return self
@@ -90,11 +90,11 @@ class Step(NamedTuple):
         for fault in self.faults:
             keys = [key for key in ("target", "source", "dest", "groups") if getattr(fault, key, None)]
             faults.append(fault.model_copy(update={key: _with_follower(getattr(fault, key), node) for key in keys}))
-        return Step.of(faults)
+        return FaultStep.of(faults)
 
-    def again(self) -> "Step":
+    def again(self) -> "FaultStep":
         """Return its repetition, whose faults have names of their own."""
-        return Step.of([fault.model_copy(update={"name": f"{fault.name}-again"}) for fault in self.faults])
+        return FaultStep.of([fault.model_copy(update={"name": f"{fault.name}-again"}) for fault in self.faults])
 
 
 def _with_follower(names: object, node: str) -> object:
@@ -108,25 +108,25 @@ def is_clean_stop(fault: FaultTable) -> bool:
     return isinstance(fault, Crash) and fault.signal == "TERM"
 
 
-def steps_of(faults: Sequence[FaultTable]) -> list[Step]:
+def steps_of(faults: Sequence[FaultTable]) -> list[FaultStep]:
     """Return the steps in the order of the file."""
-    steps: list[Step] = []
+    steps: list[FaultStep] = []
     for fault, name in zip(faults, fault_names(faults), strict=True):
         named = fault.model_copy(update={"name": name})
         if steps and isinstance(named, Crash | Operator) and _joins(steps[-1], named):
             steps[-1] = steps[-1].followed_by(named)
         else:
-            steps.append(Step(named))
+            steps.append(FaultStep(named))
     return steps
 
 
-def _joins(step: Step, fault: Crash | Operator) -> bool:
+def _joins(step: FaultStep, fault: Crash | Operator) -> bool:
     if not step.followed_by(fault).is_chain:
         return not step.second and _form_pair(step.fault, fault)
     return fault.at is not None and all(
         isinstance(each, Crash | Operator)
         and (each.at, each.target) == (fault.at, fault.target)
-        and (each.when is None or Step(each).is_chain)
+        and (each.when is None or FaultStep(each).is_chain)
         and not each.is_failover()
         for each in step.faults
     )

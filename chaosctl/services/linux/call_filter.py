@@ -120,7 +120,7 @@ Destination = Address | str
 """A TCP address, or the real path of a Unix socket. An abstract name begins with "@"."""
 
 
-class Call(NamedTuple):
+class SystemCall(NamedTuple):
     """A system call that waits."""
 
     id: int
@@ -174,12 +174,12 @@ def signals_interrupt_held_calls() -> bool:
     return tuple(map(int, re.findall(r"[0-9]+", platform.release())[:2])) < (5, 19)
 
 
-def next_call(filter_fd: int) -> Call | None:
+def next_call(filter_fd: int) -> SystemCall | None:
     """Block until a process makes a call. Return None if it has ended since, or if a signal has come."""
     with suppress(FileNotFoundError, InterruptedError):
         notification = _control(filter_fd, NOTIF_RECV, bytes(NOTIFICATION.size))
         call_id, thread_id, number, *arguments = NOTIFICATION.unpack(notification)
-        call = Call(call_id, _call_names()[number], thread_id, arguments)
+        call = SystemCall(call_id, _call_names()[number], thread_id, arguments)
         if call.name != "connect":
             return call
         socket_fd, pointer, length = arguments[:3]
@@ -201,17 +201,17 @@ def has_waiting_call(filter_fd: int) -> bool:
     return bool(poll.poll(0))
 
 
-def answer(filter_fd: int, call: Call, error_number: int = 0) -> None:
+def answer(filter_fd: int, call: SystemCall, error_number: int = 0) -> None:
     """Let a call go on, or make it fail."""
     _respond(filter_fd, call, error_number, 0 if error_number else CONTINUE)
 
 
-def feign_success(filter_fd: int, call: Call, result: int = 0) -> None:
+def feign_success(filter_fd: int, call: SystemCall, result: int = 0) -> None:
     """Let a call return `result`, although it has done nothing."""
     _respond(filter_fd, call, 0, 0, result)
 
 
-def _respond(filter_fd: int, call: Call, error_number: int, flags: int, result: int = 0) -> None:
+def _respond(filter_fd: int, call: SystemCall, error_number: int, flags: int, result: int = 0) -> None:
     with suppress(FileNotFoundError):
         _control(filter_fd, NOTIF_SEND, struct.pack("=QqiI", call.id, result, -error_number, flags))
 

@@ -1,7 +1,7 @@
 """A carrier moves the traffic between real programs, and applies faults to it.
 
 There are three. `TcpProxy` forwards byte streams between programs of this machine, and `ContainerProxy` between
-containers. `PacketNetwork` forwards IP packets. Each gets a `Run`, whose parts are declared here because this package
+containers. `SwitchedNetwork` forwards IP packets. Each gets a `Run`, whose parts are declared here because this package
 cannot import the runner.
 
 A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
@@ -46,7 +46,7 @@ class Run(NamedTuple):
 
     network: Network
     """Knows the faults, and decides when data arrives."""
-    clock: "Clock"
+    clock: "CarrierClock"
     root_pids: RootPids
     report: ReportProblem
     labeller: "Labeller | None" = None
@@ -80,7 +80,7 @@ class Carrier(ABC):
         """Pass on a SIGKILL, SIGSTOP or SIGCONT that the processes of a node have got."""
 
 
-class Clock(Protocol):
+class CarrierClock(Protocol):
     """The time of the run, in nanoseconds since the runtime began."""
 
     def now_ns(self) -> int: ...

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from chaosctl.node.messages import Disk
-from chaosctl.services.linux.call_filter import INT_MASK, Call, answer, feign_success
+from chaosctl.services.linux.call_filter import INT_MASK, SystemCall, answer, feign_success
 from chaosctl.services.linux.slow_disk import SYNC_FLAGS, SYNCS, WRITES, waits_for_disk
 from chaosctl.support.capabilities import access_to_process
 
@@ -51,7 +51,7 @@ class DiskErrors:
         self._failed_syncs = {}
         self._error_number = errno.EIO if fault.fsync_error else errno.ENOSPC if fault.full else 0
 
-    def intercept(self, filter_fd: int, call: Call) -> bool:
+    def intercept(self, filter_fd: int, call: SystemCall) -> bool:
         """Answer a call that the fault hits, and return whether it was one."""
         error_number = self._error_number  # Another thread may end the fault meanwhile.
         if not error_number or call.name not in FAILING_CALLS:
@@ -77,7 +77,7 @@ class DiskErrors:
             answer(filter_fd, call, error_number)
         return is_hit
 
-    def _repeats_failed_sync(self, call: Call, path: str) -> bool:
+    def _repeats_failed_sync(self, call: SystemCall, path: str) -> bool:
         """Return whether the last sync of this unchanged file has failed for the same descriptor, and note this one."""
         status = os.stat(_descriptor_link(call))
         process = Path(f"/proc/{call.thread_id}")
@@ -90,11 +90,11 @@ class DiskErrors:
         return last_sync == this_sync
 
 
-def _descriptor_link(call: Call) -> str:
+def _descriptor_link(call: SystemCall) -> str:
     return f"/proc/{call.thread_id}/fd/{call.arguments[SPACE_CALLS.get(call.name, 0)] & INT_MASK}"
 
 
-def path_of(call: Call) -> str:
+def path_of(call: SystemCall) -> str:
     """Return the path of the file that a call is for. That of a socket or a pipe has no slash."""
     if call.name != "msync":
         return os.readlink(_descriptor_link(call))
@@ -106,6 +106,6 @@ def path_of(call: Call) -> str:
     return ""
 
 
-def _needs_space(call: Call) -> bool:
+def _needs_space(call: SystemCall) -> bool:
     frees_space = call.name == "fallocate" and call.arguments[1] & FALLOC_FL_PUNCH_HOLE
     return call.name in SPACE_CALLS and not frees_space and stat.S_ISREG(os.stat(_descriptor_link(call)).st_mode)

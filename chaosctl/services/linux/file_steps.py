@@ -9,7 +9,7 @@ import struct
 from typing import NamedTuple
 
 from chaosctl.node.file_points import FileCall, FileStep
-from chaosctl.services.linux.call_filter import INT_MASK, OPEN_CHANGES, Call
+from chaosctl.services.linux.call_filter import INT_MASK, OPEN_CHANGES, SystemCall
 from chaosctl.services.linux.disk_errors import FAILING_CALLS, SPACE_CALLS, path_of
 
 AT_FDCWD = -100 & INT_MASK
@@ -59,7 +59,7 @@ class UnseenWrites(NamedTuple):
     """Empty if it may be used for any file."""
 
 
-def step_of(call: Call, data_folder: str) -> FileStep | UnseenWrites | None:
+def step_of(call: SystemCall, data_folder: str) -> FileStep | UnseenWrites | None:
     """Return what one of the `STEP_CALLS` is about to do. None if it changes nothing in this folder, a real path.
 
     Raises PermissionError if the process hides its memory or its files, and another OSError if the call is invalid.
@@ -80,7 +80,7 @@ def step_of(call: Call, data_folder: str) -> FileStep | UnseenWrites | None:
     return FileStep(kind, path) if kind and path else None
 
 
-def _change_of(call: Call) -> tuple[FileCall | None, str]:
+def _change_of(call: SystemCall) -> tuple[FileCall | None, str]:
     """Return what a call does to which file. Many programs create a folder that they have, or remove a missing file."""
     if call.name in _OPENS:
         flags = _open_flags(call)
@@ -99,14 +99,14 @@ def _change_of(call: Call) -> tuple[FileCall | None, str]:
     return "truncate" if call.name == "ftruncate" else "write" if call.name in SPACE_CALLS else "sync", path_of(call)
 
 
-def _open_flags(call: Call) -> int:
+def _open_flags(call: SystemCall) -> int:
     if call.name == "creat":
         return OPEN_CHANGES
     argument = call.arguments[_OPENS[call.name].path + 1]
     return struct.unpack("=Q", _read_memory(call, argument, 8))[0] if call.name == "openat2" else argument
 
 
-def _read_path(call: Call, argument: _PathArgument) -> str:
+def _read_path(call: SystemCall, argument: _PathArgument) -> str:
     """Return an absolute path. A link at its end is not followed, because a rename or an unlink affects the link."""
     name = os.fsdecode(_read_memory(call, call.arguments[argument.path], MAX_PATH_BYTES).partition(b"\0")[0])
     if not os.path.isabs(name):
@@ -117,7 +117,7 @@ def _read_path(call: Call, argument: _PathArgument) -> str:
     return os.path.normpath(os.path.join(os.path.realpath(folder), last))
 
 
-def _read_memory(call: Call, address: int, length: int) -> bytes:
+def _read_memory(call: SystemCall, address: int, length: int) -> bytes:
     with open(f"/proc/{call.thread_id}/mem", "rb", buffering=0) as memory:
         return os.pread(memory.fileno(), length, address)
 

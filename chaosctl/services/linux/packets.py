@@ -31,8 +31,8 @@ from chaosctl.services.linux.switch import (
     ListReachedNodes,
     RemoveEffect,
     Request,
-    Setup,
     SetupFailed,
+    SwitchSetup,
 )
 from chaosctl.support.errors import RunError
 
@@ -50,7 +50,7 @@ SWITCH_EXITED_MESSAGE = (
 )
 
 
-class PacketNetwork(Carrier):
+class SwitchedNetwork(Carrier):
     """A context manager that owns the switch process and the nodes' namespaces.
 
     Every node has the ports `port_numbers`.
@@ -65,7 +65,7 @@ class PacketNetwork(Carrier):
         seed: int,
     ) -> None:
         ip_addresses = {node: node_ip_address(number) for number, node in enumerate(nodes, start=1)}
-        self._setup = Setup(network, nodes_by_role, ip_addresses, seed)
+        self._setup = SwitchSetup(network, nodes_by_role, ip_addresses, seed)
         self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
 
         self.port_mappings = {}
@@ -74,7 +74,7 @@ class PacketNetwork(Carrier):
                 address = f"{ip_address}:{port}"  # No proxy is in between, so peers connect where the program listens.
                 self.port_mappings[node, port] = PortMapping(inside=address, outside=address)
 
-    def __enter__(self) -> "PacketNetwork":
+    def __enter__(self) -> "SwitchedNetwork":
         self._pipe, switch_end = Pipe()
         with switch_end:
             self._process = subprocess.Popen(
@@ -131,7 +131,7 @@ class PacketNetwork(Carrier):
         """Drop the data left in a killed node's sockets, which Linux would otherwise still send."""
         self._request(CutPower(node))
 
-    def _request(self, request: Setup | Request) -> Any:
+    def _request(self, request: SwitchSetup | Request) -> Any:
         """Send a request to the switch and block for its reply, because faults must take effect at once."""
         try:
             self._pipe.send(request)

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from typing import NoReturn
 
-from chaosctl.services.linux.call_filter import INT_MASK, Call, answer
+from chaosctl.services.linux.call_filter import INT_MASK, SystemCall, answer
 from chaosctl.support.capabilities import access_to_process
 
 SYNCS = ("fsync", "fdatasync", "syncfs", "sync")
@@ -48,7 +48,9 @@ class SlowDisk:
         self._report_effect = report_effect
         self._delay_s = 0.0
         self._has_reported = False
-        self._held: dict[int, tuple[Call, float]] = {}  # For each thread that waits: its call, and when that began.
+        self._held: dict[
+            int, tuple[SystemCall, float]
+        ] = {}  # For each thread that waits: its call, and when that began.
         self._changed = threading.Condition()
 
     def set_delay(self, delay_s: float) -> None:
@@ -58,7 +60,7 @@ class SlowDisk:
             self._has_reported = False
             self._changed.notify()
 
-    def answer_or_hold(self, filter_fd: int, call: Call) -> None:
+    def answer_or_hold(self, filter_fd: int, call: SystemCall) -> None:
         if not (self._delay_s and waits_for_disk(call)):
             answer(filter_fd, call)
             return
@@ -84,7 +86,7 @@ class SlowDisk:
                     answer(filter_fd, call)
 
 
-def waits_for_disk(call: Call) -> bool:
+def waits_for_disk(call: SystemCall) -> bool:
     """Return whether a call is a sync, or a write that includes one."""
     index, flags = SYNC_FLAGS.get(call.name, (0, 0))
     if call.name in SYNCS or call.arguments[index] & flags:

@@ -1,10 +1,10 @@
 """A software switch that forwards IP packets between the nodes' namespaces, as `faults/network/` decides.
 
 It runs in its own process, because one Python process is too slow for both the runner and every packet. The runner's
-`PacketNetwork` controls it through a pipe:
+`SwitchedNetwork` controls it through a pipe:
 
     runner                                switch
-    Setup                              -> creates the namespaces, and replies with `Ready` or `SetupFailed`
+    SwitchSetup                        -> creates the namespaces, and replies with `SwitchReady` or `SetupFailed`
     AddEffect, RemoveEffect, CutPower  -> applies the request between two packets, and replies with a number
     ListReachedNodes                   -> replies with the nodes that got packets
     closes the pipe                    -> exits
@@ -67,7 +67,7 @@ NodePair = tuple[str, str]
 # The messages between the runner and the switch.
 
 
-class Setup(msgspec.Struct):
+class SwitchSetup(msgspec.Struct):
     """The runner's first message."""
 
     network: NetworkTable
@@ -78,14 +78,14 @@ class Setup(msgspec.Struct):
     seed: int
 
 
-class Ready(msgspec.Struct):
-    """Reply to `Setup`: for each node, the paths of the namespaces that it must enter."""
+class SwitchReady(msgspec.Struct):
+    """Reply to `SwitchSetup`: for each node, the paths of the namespaces that it must enter."""
 
     namespaces: dict[str, list[str]]
 
 
 class SetupFailed(msgspec.Struct):
-    """Reply to `Setup`: Linux did not permit the namespaces."""
+    """Reply to `SwitchSetup`: Linux did not permit the namespaces."""
 
     reason: str
 
@@ -132,21 +132,21 @@ def main() -> None:
     """Create the namespaces, and forward packets until the runner disconnects. `argv[1]` is the pipe's descriptor."""
     runner = Connection(int(sys.argv[1]))
     with suppress(EOFError, ConnectionError):
-        setup: Setup = runner.recv()
+        setup: SwitchSetup = runner.recv()
         try:
             interfaces = create_node_networks(setup.ip_addresses.values())
         except OSError as error:
             runner.send(SetupFailed(str(error)))
             return
         interface_by_node = dict(zip(setup.ip_addresses, interfaces, strict=True))
-        runner.send(Ready({node: interface.namespace_paths() for node, interface in interface_by_node.items()}))
+        runner.send(SwitchReady({node: interface.namespace_paths() for node, interface in interface_by_node.items()}))
         Switch(setup, interface_by_node, runner).run()
 
 
 class Switch:
     """An event loop that reads packets, queues them until they are due, and delivers them."""
 
-    def __init__(self, setup: Setup, interfaces: dict[str, NodeInterface], runner: Connection) -> None:
+    def __init__(self, setup: SwitchSetup, interfaces: dict[str, NodeInterface], runner: Connection) -> None:
         self._network = Network(setup.network, setup.nodes_by_role, random_stream(setup.seed, "packets"))
         self._interfaces = interfaces
         self._runner = runner

@@ -31,7 +31,7 @@ KEEP_ALIVE_TIMER = "02"
 HEX_DIGITS_PER_WORD = 8
 
 
-class Connection(NamedTuple):
+class OpenSocket(NamedTuple):
     """A TCP socket that a process has open. A listener has no remote host, and the remote port 0."""
 
     local_port: int
@@ -41,7 +41,7 @@ class Connection(NamedTuple):
     """Such as `psutil.CONN_LISTEN`."""
 
 
-def connections_of(pids: Iterable[int], protocol: Literal["tcp", "udp"] = "tcp") -> Iterator[Connection]:
+def connections_of(pids: Iterable[int], protocol: Literal["tcp", "udp"] = "tcp") -> Iterator[OpenSocket]:
     """Yield the sockets of these processes in the caller's network. On Linux, each process takes milliseconds."""
     for pid in pids:  # One by one, because macOS gives the whole list only to root.
         with suppress(psutil.Error, OSError):  # It has ended, or belongs to another user.
@@ -50,7 +50,7 @@ def connections_of(pids: Iterable[int], protocol: Literal["tcp", "udp"] = "tcp")
             for each in sockets:
                 if each.laddr:
                     host, port = each.raddr or ("", 0)
-                    yield Connection(each.laddr.port, host.removeprefix("::ffff:"), port, each.status)
+                    yield OpenSocket(each.laddr.port, host.removeprefix("::ffff:"), port, each.status)
 
 
 def is_established(own_port: int, remote_port: int) -> bool:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from chaosctl.services.linux import vdso
-from chaosctl.services.linux.call_filter import INT_MASK, Call, answer, feign_success
+from chaosctl.services.linux.call_filter import INT_MASK, SystemCall, answer, feign_success
 from chaosctl.support.process_tree import descendants
 from chaosctl.support.units import NS_PER_S
 
@@ -67,7 +67,7 @@ class WallClock:
         self._file = data_folder.with_name(OFFSET_FILE)
         self._offset_ns = self._read_offset()
         self._lock = threading.Lock()
-        self._waits: list[Call] = []
+        self._waits: list[SystemCall] = []
 
     def follow_forever(self, filter_fd: int, abort: Callable[[str], NoReturn]) -> None:
         """Keep all processes at the runner's offset."""
@@ -83,7 +83,7 @@ class WallClock:
                 while self._waits:  # A futex may wake for no reason. Its thread looks why, and waits again.
                     feign_success(filter_fd, self._waits.pop())
 
-    def handle(self, filter_fd: int, call: Call) -> None:
+    def handle(self, filter_fd: int, call: SystemCall) -> None:
         """Answer one of CLOCK_CALLS."""
         # After an error, the kernel rejects a bad pointer, and `_step_all` a process that is closed to us.
         with self._lock, suppress(OSError, OverflowError, struct.error):
@@ -94,7 +94,7 @@ class WallClock:
                     return self._answer_with_offset(filter_fd, call, memory)
         return answer(filter_fd, call)
 
-    def _answer_with_offset(self, filter_fd: int, call: Call, memory: int) -> None:
+    def _answer_with_offset(self, filter_fd: int, call: SystemCall, memory: int) -> None:
         now = seconds, nanoseconds = divmod(time.time_ns() + self._offset_ns, NS_PER_S)
         match call.name, call.arguments:
             case "futex", [_, operation, _, deadline, *_] if operation & FUTEX_COMMAND_MASK == FUTEX_WAIT_BITSET:

@@ -20,7 +20,7 @@ from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.requests.logs import LogMark
-from chaosctl.services.requests.scenario import Request
+from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.services.requests.scenario_guard import ScenarioGuard
 from chaosctl.services.requests.workload import ApplicationWorkload
 from chaosctl.services.servers.queries import TunnelRequest
@@ -67,7 +67,7 @@ class Relay:
 
     async def send(
         self,
-        request: Request,
+        request: ScenarioRequest,
         node: str,
         *,
         is_probe: bool = False,

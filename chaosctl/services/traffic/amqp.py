@@ -80,11 +80,11 @@ class AmqpParser:
 
     def _read_messages(self, stream: ByteStream, *, from_client: bool) -> Parsing[None]:
         """Read the frames of one direction, and end a message whenever its last frame has come."""
-        incomplete_by_channel: dict[int, Message] = {}
+        incomplete_by_channel: dict[int, AmqpMessage] = {}
         while True:
             frame = yield from _read_frame(stream)
 
-            message = incomplete_by_channel.pop(frame.channel_id, None) or Message()
+            message = incomplete_by_channel.pop(frame.channel_id, None) or AmqpMessage()
             awaits_header = False
             if frame.type == constants.FRAME_METHOD:
                 method = METHODS_BY_ID.get(frame.payload[:METHOD_ID_BYTES], base.Frame)
@@ -107,13 +107,13 @@ class AmqpParser:
                 # would lose its start, and a fault would miss its first frames.
                 stream.end_message(message.meaning, message.ids)
 
-    def _on_method(self, channel_id: int, method: Method, arguments: bytes, *, from_client: bool) -> Message:
+    def _on_method(self, channel_id: int, method: Method, arguments: bytes, *, from_client: bool) -> AmqpMessage:
         """Return the message that a method frame begins, and update the state of its channel."""
         if method == commands.Channel.CloseOk:  # The next channel with this ID counts its tags from 1 again.
             self._channels.pop(channel_id, None)
             self._published.forget_channel(channel_id)
             self._delivered.forget_channel(channel_id)
-            return Message()
+            return AmqpMessage()
 
         channel = self._channels.setdefault(channel_id, Channel(channel_id))
         check_table_size(self._channels, "channels")
@@ -123,7 +123,7 @@ class AmqpParser:
 
     # From the client
 
-    def _on_client_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
+    def _on_client_method(self, channel: Channel, method: Method, arguments: bytes) -> AmqpMessage:
         match method:
             case Basic.Publish:
                 return self._on_publish(channel, _route_of(method, arguments))
@@ -135,24 +135,24 @@ class AmqpParser:
             case Basic.Get:
                 queue = _decode_arguments(method, arguments, up_to="queue")["queue"]
                 channel.last_request = Meaning(f"get {mask_name(queue)}", next(self._numbers))
-                return Message(channel.last_request)
+                return AmqpMessage(channel.last_request)
             case Tx.Select | Tx.Commit | Tx.Rollback:
                 return self._on_transaction_boundary(channel, method)
             case Confirm.Select if channel.next_publish_tag is None:
                 channel.next_publish_tag = 1
-        return Message()
+        return AmqpMessage()
 
-    def _on_publish(self, channel: Channel, route: str) -> Message:
+    def _on_publish(self, channel: Channel, route: str) -> AmqpMessage:
         """Return the message of a publish. With publisher confirms, remember it until the broker acks its tag."""
-        message = Message(channel.add_write(f"publish {route}", next(self._numbers)))
+        message = AmqpMessage(channel.add_write(f"publish {route}", next(self._numbers)))
         if channel.next_publish_tag is not None:
             self._published.add(channel.id, channel.next_publish_tag, message)
             channel.next_publish_tag += 1
         return message
 
-    def _on_transaction_boundary(self, channel: Channel, method: Method) -> Message:
+    def _on_transaction_boundary(self, channel: Channel, method: Method) -> AmqpMessage:
         """End the current transaction, if there is one. In AMQP, the next one begins at once."""
-        message = Message()
+        message = AmqpMessage()
         writes = channel.transaction_writes
         if method != Tx.Select and writes is not None:
             is_commit = method == Tx.Commit
@@ -166,8 +166,8 @@ class AmqpParser:
 
     # From the broker
 
-    def _on_server_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
-        message = Message()
+    def _on_server_method(self, channel: Channel, method: Method, arguments: bytes) -> AmqpMessage:
+        message = AmqpMessage()
         match method:
             case Basic.Deliver:
                 message = self._on_delivery(channel, method, arguments)
@@ -186,15 +186,15 @@ class AmqpParser:
                 message.meaning = Meaning(f"return {_route_of(method, arguments)}", next(self._numbers))
         return message
 
-    def _on_delivery(self, channel: Channel, method: Method, arguments: bytes) -> Message:
+    def _on_delivery(self, channel: Channel, method: Method, arguments: bytes) -> AmqpMessage:
         """Return a new message, and remember it until the consumer settles it."""
-        message = Message(route=_route_of(method, arguments))
+        message = AmqpMessage(route=_route_of(method, arguments))
         self._delivered.add(channel.id, _tag_of(method, arguments), message)
         return message
 
 
 @dataclass
-class Message:
+class AmqpMessage:
     """A method with its content, if it has any."""
 
     meaning: Meaning = field(default_factory=Meaning)
@@ -245,10 +245,10 @@ class UnsettledMessages:
     """The messages of one direction that await an ack, by channel and tag."""
 
     def __init__(self) -> None:
-        self._by_channel: dict[int, dict[int, Message]] = {}
+        self._by_channel: dict[int, dict[int, AmqpMessage]] = {}
         self._count = 0
 
-    def add(self, channel_id: int, tag: int, message: Message) -> None:
+    def add(self, channel_id: int, tag: int, message: AmqpMessage) -> None:
         """Remember a message. The parser adds the IDs in its body later, to this same object."""
         by_tag = self._by_channel.setdefault(channel_id, {})
         if tag not in by_tag:
@@ -263,7 +263,7 @@ class UnsettledMessages:
             del fullest[oldest_tag]
             self._count -= 1
 
-    def settle(self, channel_id: int, settlement: Settlement) -> Message:
+    def settle(self, channel_id: int, settlement: Settlement) -> AmqpMessage:
         """Remove what an ack, nack or reject refers to. Return the last of those messages, with the IDs of all."""
         by_tag = self._by_channel.get(channel_id, {})
         if settlement.covers_all:
@@ -276,9 +276,9 @@ class UnsettledMessages:
         settled = [by_tag.pop(tag) for tag in tags if tag in by_tag]
         self._count -= len(settled)
         if not settled:
-            return Message()
+            return AmqpMessage()
         ids = frozenset(request_id for message in settled for request_id in message.ids)
-        return Message(settled[-1].meaning, settled[-1].route, ids)
+        return AmqpMessage(settled[-1].meaning, settled[-1].route, ids)
 
     def forget_channel(self, channel_id: int) -> None:
         self._count -= len(self._by_channel.pop(channel_id, {}))

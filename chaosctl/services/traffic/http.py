@@ -38,7 +38,7 @@ _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|-delivery$|^webhook-id$", re.IGNOR
 _FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
 
 
-class Request(NamedTuple):
+class HttpRequest(NamedTuple):
     """A request that awaits its response. The method decides whether that has a body."""
 
     method: str
@@ -49,7 +49,7 @@ class HttpParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
-        self._unanswered: deque[Request] = deque()
+        self._unanswered: deque[HttpRequest] = deque()
         self._answered_exchange = 0  # The last one whose response has ended.
         self._part_exchanges = count(-1, -1)  # Each part has its own, or it would get the IDs of all earlier ones.
 
@@ -66,7 +66,7 @@ class HttpParser:
             key = head.target if method in ("PUT", "DELETE") else idempotency_key(head.headers)
             commits = method not in SAFE_METHODS
             meaning = Meaning(f"{method} {path}", exchange, commits, idempotency_key=hash(key) if key else 0)
-            self._unanswered.append(Request(method, meaning))  # Before the body: a server need not wait for it.
+            self._unanswered.append(HttpRequest(method, meaning))  # Before the body: a server need not wait for it.
             check_table_size(self._unanswered, "unanswered requests")
             if not connection.they_are_waiting_for_100_continue:
                 stream.keep_together()
@@ -77,7 +77,7 @@ class HttpParser:
         while True:
             yield from stream.peek()
             # A server may send 408 unasked, before it closes an idle connection.
-            request = self._unanswered.popleft() if self._unanswered else Request("GET", Meaning())
+            request = self._unanswered.popleft() if self._unanswered else HttpRequest("GET", Meaning())
 
             # h11 reads a response only after it has sent a request.
             connection = h11.Connection(h11.CLIENT)

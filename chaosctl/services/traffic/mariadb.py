@@ -18,17 +18,23 @@ from typing import NamedTuple
 from chaosctl.services.traffic import mariadb_wire as wire
 from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.labels import AnswerKind, Meaning
-from chaosctl.services.traffic.mariadb_wire import Capability, Command, PrepareOk, Status, read_server_payload
+from chaosctl.services.traffic.mariadb_wire import (
+    CapabilityFlag,
+    CommandCode,
+    PrepareOk,
+    StatusFlag,
+    read_server_payload,
+)
 from chaosctl.services.traffic.sql import TransactionTracker
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
 
 
-class Request(NamedTuple):
+class MariadbRequest(NamedTuple):
     """A command that awaits an answer. Only PREPARE has a `statement`."""
 
     command: int
     meaning: Meaning = Meaning()
-    statement: sql.Statement = sql.UNKNOWN_STATEMENT
+    statement: sql.SqlStatement = sql.UNKNOWN_STATEMENT
 
 
 class MariaDbParser:
@@ -36,11 +42,11 @@ class MariaDbParser:
 
     def __init__(self) -> None:
         self._capabilities = 0
-        self._server_status: int = Status.AUTOCOMMIT  # From the latest OK or EOF.
+        self._server_status: int = StatusFlag.AUTOCOMMIT  # From the latest OK or EOF.
         self._is_deadlock = False  # Of the answer that is being read.
         self._transactions = TransactionTracker()
-        self._prepared_by_id: dict[bytes, sql.Statement] = {}
-        self._unanswered: deque[Request] = deque()
+        self._prepared_by_id: dict[bytes, sql.SqlStatement] = {}
+        self._unanswered: deque[MariadbRequest] = deque()
 
     # From the client
 
@@ -52,11 +58,11 @@ class MariaDbParser:
                 stream.end_message()
                 continue
             command = packet.payload[0]
-            if command == Command.LONG_DATA:  # It belongs to the EXECUTE that follows.
+            if command == CommandCode.LONG_DATA:  # It belongs to the EXECUTE that follows.
                 continue
 
             request = self._on_command(command, packet.payload[1:])
-            if command not in (Command.CLOSE, Command.QUIT):  # These get no answer.
+            if command not in (CommandCode.CLOSE, CommandCode.QUIT):  # These get no answer.
                 self._unanswered.append(request)
                 check_table_size(self._unanswered, "unanswered requests")
             stream.end_message(request.meaning)
@@ -67,43 +73,45 @@ class MariaDbParser:
         login = yield from wire.read_packet(stream)
         # The server's greeting came first, with what it offers. Only what both sides support is in force.
         self._capabilities &= wire.client_capabilities(login.payload)
-        if self._capabilities & Capability.SSL:
+        if self._capabilities & CapabilityFlag.SSL:
             raise Unreadable("TLS")
-        if self._capabilities & (Capability.COMPRESS | Capability.ZSTD):
+        if self._capabilities & (CapabilityFlag.COMPRESS | CapabilityFlag.ZSTD):
             raise Unreadable("compression")
         stream.end_message()
 
-    def _on_command(self, command: int, body: bytes) -> Request:
+    def _on_command(self, command: int, body: bytes) -> MariadbRequest:
         """Follow the prepared statements and the transaction through a command, and return it with its meaning."""
         match command:
-            case Command.QUERY:
+            case CommandCode.QUERY:
                 # Such a query begins with the number of its attributes. We cannot skip any to find the SQL.
-                if self._capabilities & Capability.QUERY_ATTRIBUTES:
+                if self._capabilities & CapabilityFlag.QUERY_ATTRIBUTES:
                     if body[0]:
                         raise Unreadable("query attributes")
                     body = body[2:]  # After that comes the number of their sets, which is always 1.
-                return Request(command, self._transactions.execute(sql.scan(body, sql.MARIADB)))
-            case Command.PREPARE:
+                return MariadbRequest(command, self._transactions.execute(sql.scan(body, sql.MARIADB)))
+            case CommandCode.PREPARE:
                 statement = sql.scan(body, sql.MARIADB)[0]
                 self._prepared_by_id[wire.LAST_PREPARED_ID] = statement
-                return Request(command, statement=statement)
-            case Command.EXECUTE | Command.BULK_EXECUTE:
+                return MariadbRequest(command, statement=statement)
+            case CommandCode.EXECUTE | CommandCode.BULK_EXECUTE:
                 statement = self._prepared_by_id.get(body[: wire.STATEMENT_ID_BYTES], sql.UNKNOWN_STATEMENT)
-                return Request(command, self._transactions.execute([statement]))
-            case Command.FETCH:
-                return Request(command, self._transactions.execute([sql.Statement("FETCH")]))
-            case Command.CLOSE:
+                return MariadbRequest(command, self._transactions.execute([statement]))
+            case CommandCode.FETCH:
+                return MariadbRequest(command, self._transactions.execute([sql.SqlStatement("FETCH")]))
+            case CommandCode.CLOSE:
                 self._prepared_by_id.pop(body[: wire.STATEMENT_ID_BYTES], None)
-            case Command.BINLOG_DUMP | Command.BINLOG_DUMP_GTID:
+            case CommandCode.BINLOG_DUMP | CommandCode.BINLOG_DUMP_GTID:
                 raise Unreadable("replication")
-        return Request(command)
+        return MariadbRequest(command)
 
     # From the server. A method that takes a `payload` reads the rest of what begins with it.
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         greeting = yield from wire.read_greeting(stream)
         self._capabilities = wire.server_capabilities(greeting)
-        self._unanswered.append(Request(Command.CHANGE_USER))  # The first login is answered like a later one.
+        self._unanswered.append(
+            MariadbRequest(CommandCode.CHANGE_USER)
+        )  # The first login is answered like a later one.
         while True:
             payload = yield from read_server_payload(stream)
             if not self._unanswered:  # The server says why it closes the connection.
@@ -117,22 +125,22 @@ class MariaDbParser:
             # An error has no status, and one is out of date if the client has sent further commands.
             is_status_current = outcome is not AnswerKind.ERROR and not self._unanswered
             if is_status_current:
-                self._transactions.autocommit = bool(self._server_status & Status.AUTOCOMMIT)
-                self._transactions.set_status(is_open=bool(self._server_status & Status.IN_TRANSACTION))
+                self._transactions.autocommit = bool(self._server_status & StatusFlag.AUTOCOMMIT)
+                self._transactions.set_status(is_open=bool(self._server_status & StatusFlag.IN_TRANSACTION))
 
-    def _read_answer(self, stream: ByteStream, request: Request, payload: bytes) -> Parsing[AnswerKind]:
-        if request.command == Command.CHANGE_USER:  # A login can take several rounds.
+    def _read_answer(self, stream: ByteStream, request: MariadbRequest, payload: bytes) -> Parsing[AnswerKind]:
+        if request.command == CommandCode.CHANGE_USER:  # A login can take several rounds.
             while not payload.startswith((wire.OK_PACKET, wire.ERROR_PACKET)):
                 payload = yield from read_server_payload(stream)
         if payload.startswith(wire.ERROR_PACKET):
             return self._on_error(payload)
 
         match request.command:
-            case Command.QUERY | Command.EXECUTE | Command.BULK_EXECUTE:
+            case CommandCode.QUERY | CommandCode.EXECUTE | CommandCode.BULK_EXECUTE:
                 return (yield from self._read_results(stream, request, payload))
-            case Command.FETCH | Command.FIELD_LIST:
+            case CommandCode.FETCH | CommandCode.FIELD_LIST:
                 return (yield from self._read_rows(stream, payload))
-            case Command.PREPARE:
+            case CommandCode.PREPARE:
                 yield from self._read_prepared(stream, request.statement, wire.parse_prepare_ok(payload))
             case _ if payload.startswith(wire.OK_PACKET):
                 self._server_status = wire.parse_ok(payload).status
@@ -142,7 +150,7 @@ class MariaDbParser:
         self._is_deadlock = payload.startswith(wire.DEADLOCK_PACKET)
         return AnswerKind.ERROR
 
-    def _read_prepared(self, stream: ByteStream, statement: sql.Statement, answer: PrepareOk) -> Parsing[None]:
+    def _read_prepared(self, stream: ByteStream, statement: sql.SqlStatement, answer: PrepareOk) -> Parsing[None]:
         """Remember the ID that the server gave a statement, and skip the definitions that follow."""
         self._prepared_by_id[answer.statement_id] = statement
         check_table_size(self._prepared_by_id, "prepared statements")
@@ -151,7 +159,7 @@ class MariaDbParser:
         if answer.column_count:
             yield from self._read_definitions(stream, answer.column_count)
 
-    def _read_results(self, stream: ByteStream, request: Request, payload: bytes) -> Parsing[AnswerKind]:
+    def _read_results(self, stream: ByteStream, request: MariadbRequest, payload: bytes) -> Parsing[AnswerKind]:
         """Read one result for each statement of a request. The answer is empty only if all of them are."""
         are_all_empty = True
         while True:
@@ -159,11 +167,11 @@ class MariaDbParser:
             if outcome is AnswerKind.ERROR:
                 return outcome
             are_all_empty &= outcome is AnswerKind.EMPTY
-            if not self._server_status & Status.MORE_RESULTS:
+            if not self._server_status & StatusFlag.MORE_RESULTS:
                 return AnswerKind.EMPTY if are_all_empty else AnswerKind.OK
             payload = yield from read_server_payload(stream)
 
-    def _read_result(self, stream: ByteStream, request: Request, payload: bytes) -> Parsing[AnswerKind]:
+    def _read_result(self, stream: ByteStream, request: MariadbRequest, payload: bytes) -> Parsing[AnswerKind]:
         """Read the result of one statement: an error, an OK with the number of changed rows, or a result set."""
         if payload.startswith(wire.LOCAL_FILE_PACKET):
             raise Unreadable("LOAD DATA LOCAL")
@@ -181,11 +189,11 @@ class MariaDbParser:
         """Read the definitions of the columns, and then the rows unless the client will FETCH those."""
         column_count, rest = wire.split_integer(payload)
         # The server may leave out the definitions if the client has them already. A zero byte says so.
-        are_cached = self._capabilities & Capability.CACHE_METADATA and rest == b"\0"
+        are_cached = self._capabilities & CapabilityFlag.CACHE_METADATA and rest == b"\0"
         # Clear the flag of an earlier command. The EOF after the definitions sets it again if this one opens a cursor.
-        self._server_status &= ~Status.CURSOR_EXISTS
+        self._server_status &= ~StatusFlag.CURSOR_EXISTS
         yield from self._read_definitions(stream, 0 if are_cached else column_count)
-        if self._server_status & Status.CURSOR_EXISTS:
+        if self._server_status & StatusFlag.CURSOR_EXISTS:
             return AnswerKind.OK
         payload = yield from read_server_payload(stream)
         return (yield from self._read_rows(stream, payload))
@@ -194,7 +202,7 @@ class MariaDbParser:
         """Skip `count` definitions of columns or parameters, and read the EOF after them if the server sends one."""
         for _ in range(count):
             yield from read_server_payload(stream)
-        if not self._capabilities & Capability.DEPRECATE_EOF:
+        if not self._capabilities & CapabilityFlag.DEPRECATE_EOF:
             eof = yield from read_server_payload(stream)
             self._server_status = wire.status_of_eof(eof, self._capabilities)
 

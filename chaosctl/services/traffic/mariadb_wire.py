@@ -1,7 +1,7 @@
 """The bytes of the protocol of MariaDB and MySQL, as far as labels need them.
 
-Each *packet* is a short header and a payload. A payload from the client begins with a `Command`. One from the server
-begins with a marker, such as `OK_PACKET`, unless it is part of a result set. Integers are little-endian.
+Each *packet* is a short header and a payload. A payload from the client begins with a `CommandCode`. One from the
+server begins with a marker, such as `OK_PACKET`, unless it is part of a result set. Integers are little-endian.
 
 See https://mariadb.com/kb/en/clientserver-protocol/. `mariadb.py` follows the conversation that the packets form.
 """
@@ -59,7 +59,7 @@ def read_server_payload(stream: ByteStream) -> Parsing[bytes]:
 # The login.
 
 
-class Capability(IntEnum):
+class CapabilityFlag(IntEnum):
     """The bits by which each side says what it supports. MariaDB's own begin at bit 32."""
 
     COMPRESS = 1 << 5
@@ -101,7 +101,7 @@ def client_capabilities(login: bytes) -> int:
 # Commands.
 
 
-class Command(IntEnum):
+class CommandCode(IntEnum):
     """The first byte of a payload from the client."""
 
     QUIT = 0x01
@@ -127,7 +127,7 @@ LAST_PREPARED_ID = b"\xff\xff\xff\xff"
 # Answers.
 
 
-class Status(IntEnum):
+class StatusFlag(IntEnum):
     """The bits of the server's status, which OK and EOF carry."""
 
     IN_TRANSACTION = 0x01
@@ -175,7 +175,7 @@ def is_eof(payload: bytes) -> bool:
 
 
 def status_of_eof(payload: bytes, capabilities: int) -> int:
-    if capabilities & Capability.DEPRECATE_EOF:  # An EOF then has the fields of an OK.
+    if capabilities & CapabilityFlag.DEPRECATE_EOF:  # An EOF then has the fields of an OK.
         return parse_ok(payload).status
     return _little_endian(payload[3:5])  # After the marker and the number of warnings.
 

@@ -66,7 +66,7 @@ DEADLOCK_FIELD = b"\0C40P01\0"  # In ErrorResponse, after the severity: the SQLS
 TARGET_STATEMENT = b"S"  # In Close: the name is that of a prepared statement, not of a portal.
 
 
-class Request(NamedTuple):
+class PostgresqlRequest(NamedTuple):
     """A message that awaits an answer. For all types but Execute, the answer ends with ReadyForQuery."""
 
     message_type: int
@@ -80,9 +80,9 @@ class PostgreSqlParser:
         self._asks_for_encryption = False
         self._has_begun = False
         self._transactions = TransactionTracker()
-        self._prepared: dict[bytes, sql.Statement] = {}
-        self._portals: dict[bytes, sql.Statement] = {}
-        self._unanswered: deque[Request] = deque()
+        self._prepared: dict[bytes, sql.SqlStatement] = {}
+        self._portals: dict[bytes, sql.SqlStatement] = {}
+        self._unanswered: deque[PostgresqlRequest] = deque()
         self._simple_query_outcome = AnswerKind.OK  # So far.
         self._is_simple_query_deadlocked = False
         self._notification_count = 0
@@ -163,7 +163,7 @@ class PostgreSqlParser:
             self._unanswered.pop()  # The server ignores a Sync during COPY.
 
         if message_type in (QUERY, EXECUTE, SYNC, FUNCTION_CALL):
-            self._unanswered.append(Request(message_type, meaning))
+            self._unanswered.append(PostgresqlRequest(message_type, meaning))
             check_table_size(self._unanswered, "unanswered requests")
         return meaning
 
@@ -210,7 +210,7 @@ class PostgreSqlParser:
         return Meaning(f"notification {mask_name(channel)}", exchange=-self._notification_count)
 
 
-def _outcome_of(request: Request, message_type: int, tag: bytes) -> AnswerKind:
+def _outcome_of(request: PostgresqlRequest, message_type: int, tag: bytes) -> AnswerKind:
     # The COMMIT or PREPARE TRANSACTION of a failed transaction gets no error, only this tag.
     is_failed_commit = tag == b"ROLLBACK\0" and request.meaning.label.startswith(("COMMIT", "PREPARE"))
     if message_type == ERROR or is_failed_commit:

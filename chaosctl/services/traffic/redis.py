@@ -60,7 +60,7 @@ class RedisParser:
             reply = yield from _read_value(stream)
             stream.end_message(self._on_reply(reply))
 
-    def _on_command(self, command: Value) -> Meaning:
+    def _on_command(self, command: RedisValue) -> Meaning:
         """Return the meaning of a command. Inside a transaction it has no label, and only adds to that of the EXEC."""
         verb, arguments = command.verb, command.words[1:]
         if not _VALID_COMMAND.fullmatch(verb):
@@ -88,7 +88,7 @@ class RedisParser:
         self._transaction.add(_describe_command(command, exchange=0))
         return Meaning()
 
-    def _on_reply(self, reply: Value) -> Meaning | None:
+    def _on_reply(self, reply: RedisValue) -> Meaning | None:
         """Return the meaning of a value from the server: an answer, a published message, or None for anything else."""
         # RESP3 marks a push by its type. RESP2 sends it as an ordinary array, such as ["message", "news", "hello"]. But
         # a subscribed RESP2 client may only change its subscriptions or send PING. So while it is subscribed, every
@@ -137,7 +137,7 @@ class _Transaction:
         return Meaning(label, exchange, self.may_write, reads=frozenset(self.reads), writes=frozenset(self.writes))
 
 
-def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
+def _outcome_of(request: Meaning, reply: RedisValue) -> AnswerKind:
     if reply.type_byte in ERRORS:
         return AnswerKind.ERROR
     # A Lua array cannot hold nil. So when the script of a job queue finds no job, it returns an array of zeros. That
@@ -181,7 +181,7 @@ _KEYLESS_COMMAND = re.compile(r"S?PUBLISH|PUBSUB|SCAN|KEYS|WAIT|FLUSH.*")
 """The first argument of these is in their label, but is no key."""
 
 
-def _describe_command(command: Value, exchange: int) -> Meaning:
+def _describe_command(command: RedisValue, exchange: int) -> Meaning:
     """Label a command with its verb and its masked first key, such as `GET user:*`."""
     verb, arguments = command.verb, command.words[1:]
     keys = [mask_name(key) for key in _keys_of(verb, arguments)]
@@ -241,7 +241,7 @@ ONE_LINE_VALUES = b"+-:,#("  # Simple string, error, integer, double, boolean an
 ERRORS = b"-!"
 
 
-class Value(NamedTuple):
+class RedisValue(NamedTuple):
     """A command or a reply. `words` are its first strings and numbers at any depth, without nulls."""
 
     type_byte: bytes
@@ -254,17 +254,17 @@ class Value(NamedTuple):
         return self.words[0].upper().decode("ascii", errors="replace") if self.words else ""
 
 
-def _read_command(stream: ByteStream) -> Parsing[Value]:
+def _read_command(stream: ByteStream) -> Parsing[RedisValue]:
     """Read an array of strings, or an inline command: a line of words, as typed into telnet."""
     first_byte = yield from stream.peek()
     if first_byte == ARRAY:
         return (yield from _read_value(stream))
     line = yield from stream.read_line()
     words = line.split()
-    return Value(ARRAY, words, len(words))
+    return RedisValue(ARRAY, words, len(words))
 
 
-def _read_value(stream: ByteStream) -> Parsing[Value]:
+def _read_value(stream: ByteStream) -> Parsing[RedisValue]:
     """Read a value with all that is nested in it."""
     outer_type_byte = yield from stream.peek()
     words: list[bytes] = []
@@ -292,4 +292,4 @@ def _read_value(stream: ByteStream) -> Parsing[Value]:
         if len(words) > MAX_WORDS:
             words.pop()
             dropped_count += 1
-    return Value(outer_type_byte, words, len(words) + dropped_count)
+    return RedisValue(outer_type_byte, words, len(words) + dropped_count)

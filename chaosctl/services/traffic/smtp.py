@@ -29,7 +29,7 @@ HARMLESS_VERBS = (b"NOOP", b"RSET", b"HELP", b"VRFY", b"EXPN", b"QUIT", b"")
 MAX_ADDRESS_BYTES = 256
 
 
-class Command(NamedTuple):
+class PendingCommand(NamedTuple):
     """What awaits a reply."""
 
     verb: bytes = b""
@@ -41,7 +41,7 @@ class SmtpParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
-        self._unanswered: deque[Command] = deque()
+        self._unanswered: deque[PendingCommand] = deque()
         self._exchanges = count(1)
         self._recipients: set[str] = set()
         self._content = bytearray()
@@ -64,7 +64,7 @@ class SmtpParser:
         while True:
             code = yield from stream.read(len(GREETING))
             yield from _read_rest_of_reply(stream)
-            command = self._unanswered.popleft() if self._unanswered else Command()  # 421 may come unasked.
+            command = self._unanswered.popleft() if self._unanswered else PendingCommand()  # 421 may come unasked.
             is_error = code.startswith(ERROR_CLASSES)
             if is_error:
                 self._recipients.discard(command.recipient)
@@ -99,7 +99,7 @@ class SmtpParser:
             if b"LAST" in arguments:
                 self._end_mail(stream)
                 return
-        self._end_command(stream, Command(verb if verb == b"STARTTLS" else b"", recipient))
+        self._end_command(stream, PendingCommand(verb if verb == b"STARTTLS" else b"", recipient))
 
     def _read_content(self, stream: ByteStream) -> Parsing[None]:
         while (line := (yield from stream.read_line())) != b".\r\n":
@@ -112,16 +112,16 @@ class SmtpParser:
         self._content.clear()
         body = _describe_mail(sorted(self._recipients), content)
         exchange = next(self._exchanges)
-        self._await_reply(Command(meaning=Meaning(SMTP_MESSAGE, exchange, commits=True)))
+        self._await_reply(PendingCommand(meaning=Meaning(SMTP_MESSAGE, exchange, commits=True)))
         # The ID of a request may be only in an address, or be split by the encoding of the text.
         ids = stream.ids.find(content) | stream.ids.find(body)
         stream.end_message(Meaning(SMTP_MESSAGE, exchange, commits=True, body=body, is_refusable=True), ids)
 
-    def _end_command(self, stream: ByteStream, command: Command) -> None:
+    def _end_command(self, stream: ByteStream, command: PendingCommand) -> None:
         self._await_reply(command)
         stream.end_message()
 
-    def _await_reply(self, command: Command) -> None:
+    def _await_reply(self, command: PendingCommand) -> None:
         self._unanswered.append(command)
         check_table_size(self._unanswered, "unanswered requests")
 

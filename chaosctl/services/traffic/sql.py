@@ -67,7 +67,7 @@ _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
 _TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
 
 
-class Statement(NamedTuple):
+class SqlStatement(NamedTuple):
     """One SQL statement. Pings and settings have an empty label."""
 
     label: str
@@ -79,15 +79,15 @@ class Statement(NamedTuple):
     """For reports: with `?` for each value."""
 
 
-UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
+UNKNOWN_STATEMENT = SqlStatement("SQL", may_write=True)
 
 
-def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
+def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[SqlStatement, ...]:
     """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
     return _scan_query_cached(sql, dialect) if len(sql) <= MAX_CACHED_LENGTH else _scan_query(sql, dialect)
 
 
-def _scan_query(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
+def _scan_query(sql: bytes, dialect: re.Pattern[str]) -> tuple[SqlStatement, ...]:
     text = dialect.sub(_without_value, sql.decode(errors="replace"))
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
 
@@ -101,7 +101,7 @@ def _without_value(match: re.Match[str]) -> str:
     return _DOUBT if "\\" + text[0] in text else "?"
 
 
-def _scan(text: str) -> tuple[Statement, ...]:
+def _scan(text: str) -> tuple[SqlStatement, ...]:
     certain, doubt, _ = text.partition(_DOUBT)
     shown = certain + doubt
     statements, tokens, start = [], list[str](), 0
@@ -150,7 +150,7 @@ _TWO_PHASE_LABELS = {label: label for label in (*BRANCH_PREPARES, *BRANCH_ENDS, 
 _TWO_PHASE_LABELS |= {"XA START": "BEGIN", "XA BEGIN": "BEGIN"}
 
 
-def _describe_statement(tokens: list[str]) -> Statement:
+def _describe_statement(tokens: list[str]) -> SqlStatement:
     words = [token.upper() for token in tokens]
     statement = _describe_label_and_writes(tokens, words)
     if not statement.label:
@@ -165,7 +165,7 @@ def _describe_statement(tokens: list[str]) -> Statement:
     return statement._replace(reads=reads, locks=bool(_LOCK.search(text)))
 
 
-def _describe_label_and_writes(tokens: list[str], words: list[str]) -> Statement:
+def _describe_label_and_writes(tokens: list[str], words: list[str]) -> SqlStatement:
     first_word = words[0] if words else ""
     verb = _VERB_SYNONYMS.get(first_word, first_word)
     if verb == "WITH":
@@ -175,24 +175,24 @@ def _describe_label_and_writes(tokens: list[str], words: list[str]) -> Statement
     if verb in _WRITE_VERBS_WITH_TARGET:
         return _describe_writes(tokens, [0])
     if verb == "ROLLBACK" and "TO" in words:
-        return Statement("ROLLBACK TO SAVEPOINT")
+        return SqlStatement("ROLLBACK TO SAVEPOINT")
     if label := _TWO_PHASE_LABELS.get(" ".join(words[:2])):
-        return Statement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
+        return SqlStatement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
     return _describe_by_verb(verb)
 
 
-def _describe_by_verb(verb: str) -> Statement:
+def _describe_by_verb(verb: str) -> SqlStatement:
     """Describe a statement whose label is at most its verb. An empty statement has no verb."""
     if verb in _NON_WRITING_VERBS:
-        return Statement(verb)
+        return SqlStatement(verb)
     if verb in _OTHER_WRITE_VERBS:
-        return Statement(verb, may_write=True)
+        return SqlStatement(verb, may_write=True)
     if not verb or verb in _UNLABELLED_VERBS:
-        return Statement("")
+        return SqlStatement("")
     return UNKNOWN_STATEMENT
 
 
-def _describe_with(tokens: list[str], words: list[str]) -> Statement:
+def _describe_with(tokens: list[str], words: list[str]) -> SqlStatement:
     """Name a WITH after its writes, or like a SELECT if it has none.
 
     `WITH old AS (DELETE FROM jobs RETURNING *) INSERT INTO done ...` gets the label "DELETE jobs, INSERT done". A verb
@@ -216,7 +216,7 @@ _READ_ONLY_FUNCTION = re.compile(
 )
 
 
-def _describe_select(tokens: list[str], words: list[str]) -> Statement:
+def _describe_select(tokens: list[str], words: list[str]) -> SqlStatement:
     """Name a SELECT after the first table or unknown function that it uses. Those after a FROM come first.
 
     SELECT count(*) FROM orders          SELECT orders
@@ -232,11 +232,11 @@ def _describe_select(tokens: list[str], words: list[str]) -> Statement:
         is_function = index + 1 < len(words) and words[index + 1] == "("
         if not is_function:
             is_locking = any(word == "FOR" and after in _LOCK_STRENGTHS for word, after in pairwise(words))
-            return Statement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
+            return SqlStatement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
         if not _READ_ONLY_FUNCTION.fullmatch(name):
-            return Statement(f"SELECT {name}()", may_write=True, writes=frozenset([f"{name.lower()}()"]))
+            return SqlStatement(f"SELECT {name}()", may_write=True, writes=frozenset([f"{name.lower()}()"]))
         fallback_label = fallback_label or f"SELECT {name}()"
-    return Statement(fallback_label)
+    return SqlStatement(fallback_label)
 
 
 def _source_indexes(words: list[str]) -> Iterator[int]:
@@ -326,7 +326,7 @@ MAX_TOKENS_TO_TABLE = 6
 _GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
 
 
-def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> Statement:
+def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> SqlStatement:
     """Name a statement after each of these verbs with its table, such as "DELETE orders"."""
     labels = LabelList()
     tables = set()
@@ -337,7 +337,7 @@ def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> Statement:
         labels.add(f"{verb} {name}".rstrip())
         if name and verb != "NOTIFY":
             tables.add(name.lower() + ("()" if verb == "CALL" else ""))
-    return Statement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
+    return SqlStatement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
 
 
 def _clean_name(token: str) -> str:
@@ -372,7 +372,7 @@ class TransactionTracker:
         self._transaction_number = 0
         self._prepared_number = 0  # That of the branch which this connection has prepared and not ended, if any.
 
-    def execute(self, statements: Iterable[Statement]) -> Meaning:
+    def execute(self, statements: Iterable[SqlStatement]) -> Meaning:
         """Return the meaning of a request with these statements."""
         if not self._is_open:
             # All requests of a transaction share one number, which links a COMMIT to the request IDs in its writes.
@@ -402,7 +402,7 @@ class TransactionTracker:
         if not is_open:
             self._writes = LabelList()
 
-    def _execute_one(self, statement: Statement) -> Meaning:
+    def _execute_one(self, statement: SqlStatement) -> Meaning:
         label = statement.label
         if label in BRANCH_PREPARES or label in BRANCH_ENDS:
             return self._execute_phase(label)

@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from chaosctl.services.traffic import postgresql, smtp
-from chaosctl.services.traffic.mariadb_wire import GREETING_START, Capability
+from chaosctl.services.traffic.mariadb_wire import GREETING_START, CapabilityFlag
 
 ENCRYPTION_REQUESTS = [
     postgresql.STARTUP_HEADER.pack(postgresql.STARTUP_HEADER.size, code)
@@ -61,7 +61,7 @@ class TlsFilter:
 
     def _without_offer(self, data: bytes) -> bytes:
         if self._is_new and (found := _MYSQL_CAPABILITIES.match(data)):
-            capabilities = int.from_bytes(found[1], "little") & ~Capability.SSL
+            capabilities = int.from_bytes(found[1], "little") & ~CapabilityFlag.SSL
             return data[: found.start(1)] + capabilities.to_bytes(2, "little") + data[found.end(1) :]
         self._is_smtp |= self._is_new and data.startswith(smtp.GREETING)
         return _STARTTLS.sub(rb"\1XNOTHING", data) if self._is_smtp else data

@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.applications import execution
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.next_step import Done, SampleAgain, Wait, next_step
+from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, Wait, next_step
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import Trial
 from tests.applications.oracle.recordings import CANCEL, CONFLICT, OK, PAY, app, new
@@ -26,7 +26,7 @@ def steps_for(run):
 
 
 def test_a_trial_with_the_usual_changes_is_done_at_once():
-    assert steps_for(SHOP.fault([ORDER, PAYMENT])) == (Done(is_undone=False), Done(is_undone=False))
+    assert steps_for(SHOP.fault([ORDER, PAYMENT])) == (NothingWrong(is_undone=False), NothingWrong(is_undone=False))
 
 
 @pytest.mark.parametrize(("payments", "is_work_missing"), [(0, True), (2, False)])
@@ -47,7 +47,7 @@ def test_a_race_whose_second_request_was_never_sent_is_done():
     shop = replace(SHOP, reference_runs=staged).with_reference_runs([PAY, CANCEL], [ORDER], race="together")
     run = shop.race([ORDER, PAYMENT], OK, race="together", not_injected_reason="no such message")
     reference, [judgement] = judge_trials(run.recording(), (), run.matters)
-    assert next_step(judgement.trial, reference) == Done(is_undone=False)
+    assert next_step(judgement.trial, reference) == NothingWrong(is_undone=False)
 
 
 @pytest.mark.parametrize(("second", "is_undone"), [(CONFLICT, False), (OK, True)])

@@ -15,8 +15,8 @@ from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.search import bookkeeping, pool, schedule, search
-from chaosctl.applications.search.instance import Done, Finish, Job, Try, Up, Waiting
-from chaosctl.applications.search.instances import Ended
+from chaosctl.applications.search.instance import CurrentActivity, Done, Finish, Job, Try, Up
+from chaosctl.applications.search.instances import InstanceEnded
 from chaosctl.applications.search.resume import changes_between
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.runner.result import Failed
@@ -34,7 +34,7 @@ MAX_TURNS = 3000
 class FakeInstance:
     def __init__(self, cluster, listener):
         self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
-        self.steps = deque([Waiting("starting"), Up(0), Up(0, WarmUp())])
+        self.steps = deque([CurrentActivity("starting"), Up(0), Up(0, WarmUp())])
         self.has_thread = self.has_ended = self.ran_concurrently = False
         self.trials = []
 
@@ -49,7 +49,7 @@ class FakeInstance:
     def end(self, failure=None, *, is_killed=False):
         if not self.has_ended:
             self.has_ended = True
-            self.listener(Ended(failure, is_killed, self.folder if self.has_thread else ""))
+            self.listener(InstanceEnded(failure, is_killed, self.folder if self.has_thread else ""))
 
     def step(self):
         chance = self.cluster.chance
@@ -59,7 +59,7 @@ class FakeInstance:
             return None
         if isinstance(step := self.steps.popleft(), Finish):
             return self.end()
-        if isinstance(step, Waiting | Up):
+        if isinstance(step, CurrentActivity | Up):
             return self.listener(step)
         self.trials.append(step.name)
         is_broken = chance.random() < self.cluster.wreck_rate
@@ -97,7 +97,7 @@ class FakeDisk:
 
 
 class FakeCluster:
-    """It is also the `Progress`: each turn of the search lets the instances take a step."""
+    """It is also the `ProgressDisplay`: each turn of the search lets the instances take a step."""
 
     def __init__(self, seed):
         self.chance = chance = random.Random(seed)

@@ -14,7 +14,7 @@ from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.records.trials import ProcessName
 from chaosctl.applications.search.instance import Adopt, Done, Finish, Try
-from chaosctl.applications.search.instances import Ended, LocalInstance, job_for
+from chaosctl.applications.search.instances import InstanceEnded, LocalInstance, job_for
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.worker import TrialResult, Worker
 from tests.applications.oracle.recordings import table_of
@@ -38,7 +38,7 @@ def run_trials(cache):
     instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
     for order in (Adopt(cache), *(Try(name, fault, set()) for name, fault in TRIALS.items()), Finish()):
         instance.send(order)
-    while not isinstance(report := reports.get(), Ended):
+    while not isinstance(report := reports.get(), InstanceEnded):
         if isinstance(report, Done):
             cache = report.cache
     assert not report.failure

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.applications.search.instances import Ended, unpack
+from chaosctl.applications.search.instances import InstanceEnded, unpack
 from chaosctl.support.errors import RunError
 
 
@@ -17,7 +17,7 @@ def unpacked(name):
     with tarfile.open(fileobj=archive, mode="w:gz") as tar:
         tar.add("link")
         tar.add("file", name)
-    ended = Ended(folder="2026-01-01T000000Z-1", archive=archive.getvalue())
+    ended = InstanceEnded(folder="2026-01-01T000000Z-1", archive=archive.getvalue())
     return Path(unpack(ended, Path("results"), "shop").folder)
 
 

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.warm_up import WarmUpCache
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.search.instance import Finish, Learn, Up
-from chaosctl.applications.search.instances import Ended, LocalInstance, job_for
+from chaosctl.applications.search.instances import InstanceEnded, LocalInstance, job_for
 from tests.applications.search.till import write_till
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
@@ -22,7 +22,7 @@ def warm_up(known, poll):
     instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
     instance.send(Learn(known))
     instance.send(Finish())
-    while not isinstance(report := reports.get(), Ended):
+    while not isinstance(report := reports.get(), InstanceEnded):
         if isinstance(report, Up):
             cache = report.cache
     assert not report.failure

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.states import states_at
-from chaosctl.reports.sequence.threads import Sent, entries_between
+from chaosctl.reports.sequence.threads import TracedMessage, entries_between
 from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of
@@ -70,7 +70,7 @@ def test_a_users_pattern_gets_causes_milestones_and_cells(tmp_path, simulate):
         workload = {{ rate = 100, timeout = "10s" }}
     """
     run = read_run(run_one(plan_of(text), tmp_path, simulate=simulate).folder)
-    messages = [entry for entry in entries_between(run.recording, 0, END_OF_TIME) if isinstance(entry, Sent)]
+    messages = [entry for entry in entries_between(run.recording, 0, END_OF_TIME) if isinstance(entry, TracedMessage)]
     texts = defaultdict(set)
     for message in messages:
         texts[message.thread].add(message.fields.get("text") or message.fields["echo"])

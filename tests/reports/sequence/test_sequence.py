@@ -10,7 +10,7 @@ from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.reports.sequence import threads
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.of_run import diagram_of
-from chaosctl.reports.sequence.steps import Arrow, Rank
+from chaosctl.reports.sequence.steps import Arrow, StepRank
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
@@ -318,7 +318,7 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
         received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
         for step in steps:
             actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            if step.topic in CAUSES and step.rank != Rank.ESSENTIAL:
+            if step.topic in CAUSES and step.rank != StepRank.ESSENTIAL:
                 wanted = {(node, topic) for node in actors for topic in CAUSES[step.topic].split("|")}
                 assert wanted & received, (limit, step)
             if isinstance(step, Arrow):

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from chaosctl.node.host import Settings
 from chaosctl.runner.runtimes.runtime import Launch
-from chaosctl.runner.runtimes.simulated_node import Program, SimulatedHost
+from chaosctl.runner.runtimes.simulated_node import HostedProgram, SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 
 MS = 1_000_000
@@ -76,7 +76,7 @@ def launch(node: str = "n1", incarnation: int = 0, *, wipe: bool = False, **sett
 
 def simulate(
     scenario: Callable[[Simulation], Awaitable[None]],
-    program: Callable[[SimulatedHost], Program] = Echo,
+    program: Callable[[SimulatedHost], HostedProgram] = Echo,
     seed: int = ANY_SEED,
 ) -> Output:
     """Simulate `scenario` with `program` on every node."""
@@ -91,6 +91,6 @@ def simulate(
     return output
 
 
-def program_of(function: Callable[[SimulatedHost], Awaitable[None]]) -> Callable[[SimulatedHost], Program]:
+def program_of(function: Callable[[SimulatedHost], Awaitable[None]]) -> Callable[[SimulatedHost], HostedProgram]:
     """Return the program that runs this function."""
     return lambda host: FunctionProgram(host, function)

@@ -8,7 +8,7 @@ import pytest
 
 from chaosctl.runner.runtimes import virtual_clock
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.units import NS_PER_S
 from tests.runner.runtimes.simulated import ANY_SEED, MS
 
@@ -90,7 +90,7 @@ def test_a_deadlock_is_detected() -> None:
         finally:
             cleanup_times.append(simulation.now_ns())
 
-    with pytest.raises(LimitReached, match=r"deadlock at 0\.003000 s"):
+    with pytest.raises(SimulationLimitError, match=r"deadlock at 0\.003000 s"):
         run_simulated(ANY_SEED, main)
     assert cleanup_times == [3 * MS], "the main task is cancelled, so that it can save the recording"
 
@@ -105,7 +105,7 @@ def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytes
         reschedule()
         await simulation.sleep_until(MS)
 
-    with pytest.raises(LimitReached, match=r"1,000 steps at 0\.000000 s.*never waits"):
+    with pytest.raises(SimulationLimitError, match=r"1,000 steps at 0\.000000 s.*never waits"):
         run_simulated(ANY_SEED, main)
 
 
@@ -116,7 +116,7 @@ def test_a_task_that_only_yields_hits_the_step_limit(monkeypatch: pytest.MonkeyP
         while True:
             await simulation.sleep_until(0)
 
-    with pytest.raises(LimitReached, match="never waits"):
+    with pytest.raises(SimulationLimitError, match="never waits"):
         run_simulated(ANY_SEED, main)
 
 
@@ -131,7 +131,7 @@ def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.Mon
         double()
         await simulation.sleep_until(1_000 * MS)
 
-    with pytest.raises(LimitReached, match="each message causes more messages"):
+    with pytest.raises(SimulationLimitError, match="each message causes more messages"):
         run_simulated(ANY_SEED, main)
 
 
@@ -173,5 +173,5 @@ def test_the_event_rate_limit_is_deterministic(monkeypatch: pytest.MonkeyPatch) 
         reschedule()
         await simulation.sleep_until(10_000 * MS)
 
-    with pytest.raises(LimitReached, match=r"200 events by 0\.099500 s, more than 1,000 per second"):
+    with pytest.raises(SimulationLimitError, match=r"200 events by 0\.099500 s, more than 1,000 per second"):
         run_simulated(ANY_SEED, main, events_per_s=1_000)

@@ -22,7 +22,7 @@ import pytest
 from chaosctl.runner.runtimes import guard, watchdog
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation
-from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.runtimes.simulated import MS, Exit, Output, launch, program_of, simulate
 
@@ -109,7 +109,7 @@ def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None
             with suppress(Exception):  # A pattern must not be able to swallow the watchdog's error.
                 sum(range(100))
 
-    with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
+    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
         simulate(start_one_node, program_of(spin))
 
 

@@ -28,7 +28,7 @@ from chaosctl.runner.runtimes.guard import NotInSimulationError
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.errors import ExitCode, RunError
 from tests.runner.runtimes.simulated import ANY_SEED, MS, launch, simulate
 
@@ -90,7 +90,7 @@ def make_paxos_plan() -> Plan:
 
 def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
-    with pytest.raises(LimitReached, match=r"2,000 steps at 0\.001000 s"):
+    with pytest.raises(SimulationLimitError, match=r"2,000 steps at 0\.001000 s"):
         run_role(YieldsForever, until_ms=2)
 
 
@@ -103,7 +103,7 @@ def test_endless_messages_without_latency_hit_the_step_limit(monkeypatch: pytest
         simulation.deliver("n1", b"again")
         await simulation.sleep_until(MS)
 
-    with pytest.raises(LimitReached, match="100 steps"):
+    with pytest.raises(SimulationLimitError, match="100 steps"):
         simulate(scenario)
 
 
@@ -170,7 +170,7 @@ class BusyLoop(Role):
 
 def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
-    with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
+    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
         run_role(BusyLoop, until_ms=2)
 
 

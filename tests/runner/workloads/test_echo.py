@@ -4,12 +4,12 @@ from random import Random
 
 import pytest
 
-from chaosctl.runner.workloads.maelstrom import Echo
-from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
+from chaosctl.runner.workloads.maelstrom import EchoWorkload
+from chaosctl.runner.workloads.workload import Invocation, Outcome, WorkloadOptions
 
 
 def make_echo():
-    return Echo(Options(), nodes=("n1",), placement={})
+    return EchoWorkload(WorkloadOptions(), nodes=("n1",), placement={})
 
 
 def test_no_text_is_sent_twice():

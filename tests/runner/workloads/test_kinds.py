@@ -17,15 +17,15 @@ import pytest
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.runner.workloads.bank import Bank, BankOptions
 from chaosctl.runner.workloads.consensus import Consensus, Leadership
-from chaosctl.runner.workloads.kafka import Kafka
-from chaosctl.runner.workloads.key_value import KeyValue, KeyValueOptions
+from chaosctl.runner.workloads.kafka import KafkaWorkload
+from chaosctl.runner.workloads.key_value import KeyValueOptions, KeyValueWorkload
 from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
-from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set
+from chaosctl.runner.workloads.mergeable import CounterWorkload, MergeableOptions, SetWorkload
 from chaosctl.runner.workloads.operation_log import outcome_of
-from chaosctl.runner.workloads.queue import Queue, QueueOptions
+from chaosctl.runner.workloads.queue import QueueOptions, QueueWorkload
 from chaosctl.runner.workloads.shop import Shop
 from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
-from chaosctl.runner.workloads.workload import Invocation, Options, Outcome, Workload
+from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload, WorkloadOptions
 from chaosctl.support import registry
 from tests.conftest import plan_of, text_of
 
@@ -47,7 +47,7 @@ def make_bank(**options):
 
 
 def test_leadership_returns_leader_and_term():
-    workload = Leadership(Options(), NODES, {"voter": NODES})
+    workload = Leadership(WorkloadOptions(), NODES, {"voter": NODES})
     invocation = workload.next(0, Random(1))
     assert workload.request(invocation) == {"type": "who_leads"}
     reply = {"type": "who_leads_ok", "leader": "n2", "term": 3}
@@ -55,13 +55,13 @@ def test_leadership_returns_leader_and_term():
 
 
 def test_consensus_never_proposes_a_value_twice():
-    workload = Consensus(Options(), NODES, {})
+    workload = Consensus(WorkloadOptions(), NODES, {})
     values = [workload.next(client, Random(1)).value for client in (0, 1, 0, 2) for _ in range(5)]
     assert len(set(values)) == len(values)
 
 
 def test_final_reads_of_consensus_go_to_the_learners():
-    workload = Consensus(Options(), ("p",), {"proposer": ("p",), "learner": ("l1", "l2")})
+    workload = Consensus(WorkloadOptions(), ("p",), {"proposer": ("p",), "learner": ("l1", "l2")})
     assert [(operation.f, operation.node, operation.final) for operation in workload.final()] == [
         ("learn", "l1", True),
         ("learn", "l2", True),
@@ -69,7 +69,7 @@ def test_final_reads_of_consensus_go_to_the_learners():
 
 
 def test_a_learner_may_answer_null():
-    workload = Consensus(Options(), NODES, {})
+    workload = Consensus(WorkloadOptions(), NODES, {})
     assert workload.outcome(Invocation("learn"), {"type": "what_is_chosen_ok"}) == Outcome("ok", None)
 
 
@@ -225,7 +225,7 @@ def test_field_names_match_maelstrom():
 
 def test_null_counts_as_an_empty_list():
     broadcast = Broadcast(BroadcastOptions(), NODES, {})
-    kafka = Kafka(Kafka.Options(), NODES, {})
+    kafka = KafkaWorkload(KafkaWorkload.Options(), NODES, {})
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": None}) == Outcome("ok", [])
     polled = kafka.outcome(Invocation("poll", {"k1": 0}), {"type": "poll_ok", "msgs": {"k1": None}})
     assert polled == Outcome("ok", {"k1": []})
@@ -235,7 +235,7 @@ def test_null_counts_as_an_empty_list():
 
 
 def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
-    kafka = Kafka(Kafka.Options(writes_per_key=3), NODES, {})
+    kafka = KafkaWorkload(KafkaWorkload.Options(writes_per_key=3), NODES, {})
     random = Random(1)
     logs = {}
     for send in [operation for operation in generate(kafka, 180) if operation.f == "send"]:
@@ -257,7 +257,7 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
 
 
 def test_kafka_commits_only_the_logs_that_were_polled_since_their_last_commit():
-    kafka = Kafka(Kafka.Options(), NODES, {})
+    kafka = KafkaWorkload(KafkaWorkload.Options(), NODES, {})
 
     def answer_poll(logs):
         kafka.observe(Invocation("poll", dict.fromkeys(logs, 0)), Outcome("ok", logs))
@@ -278,7 +278,7 @@ def test_kafka_commits_only_the_logs_that_were_polled_since_their_last_commit():
 
 
 def test_building_a_request_twice_does_not_lengthen_the_drain():
-    workload = Queue(QueueOptions(dequeues=0.0), NODES, {})
+    workload = QueueWorkload(QueueOptions(dequeues=0.0), NODES, {})
     for _ in range(10):
         message = workload.next(0, Random(1))
         assert workload.request(message) == workload.request(message)  # Clients build it again to check the answer.
@@ -286,7 +286,7 @@ def test_building_a_request_twice_does_not_lengthen_the_drain():
 
 
 def test_set_adds_are_unique_and_removals_follow_reads():
-    workload = Set(MergeableOptions(keys=1, reads=0.0), NODES, {})
+    workload = SetWorkload(MergeableOptions(keys=1, reads=0.0), NODES, {})
     before_read = generate(workload, 20)
     assert {operation.f for operation in before_read} == {"add"}
     assert len({operation.value[1] for operation in before_read}) == 20
@@ -297,19 +297,19 @@ def test_set_adds_are_unique_and_removals_follow_reads():
 
 
 def test_counters_get_increments_and_final_reads():
-    workload = Counter(MergeableOptions(keys=1, reads=0.0), NODES, {})
+    workload = CounterWorkload(MergeableOptions(keys=1, reads=0.0), NODES, {})
     operation = workload.next(0, Random(1))
     assert workload.request(operation) == {"type": "increment", "key": 0, "amount": operation.value[1]}
     assert [operation.node for operation in workload.final()] == list(NODES)
 
 
 def test_a_missing_key_reads_as_null():
-    workload = KeyValue(KeyValueOptions(), NODES, {})
+    workload = KeyValueWorkload(KeyValueOptions(), NODES, {})
     assert workload.outcome_of_missing_key(Invocation("read", [3, None])) == Outcome("ok", [3, None])
 
 
 def test_in_a_row_groups_operations_by_key():
-    workload = KeyValue(KeyValueOptions(in_a_row=3), NODES, {})
+    workload = KeyValueWorkload(KeyValueOptions(in_a_row=3), NODES, {})
     keys = [operation.value[0] for operation in generate(workload, 30)]
     run_lengths = [len(list(run)) for _key, run in groupby(keys)]
     assert run_lengths == [3] * 10
@@ -329,7 +329,7 @@ def test_a_small_script_is_always_the_same_and_uses_several_nodes(kind):
     assert all(each.node in NODES and each.f in workload.operations and workload.request(each) for each in script)
 
 
-class RareWrites(KeyValue):
+class RareWrites(KeyValueWorkload):
     """Draws its script, as a user's workload does."""
 
     small_script = Workload.small_script
@@ -352,7 +352,7 @@ def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
 
 @pytest.mark.parametrize("share", [0, 0.2])
 def test_a_small_script_has_only_operations_that_the_options_allow(share):
-    script = KeyValue(KeyValueOptions(cas=share), NODES, {}).small_script()
+    script = KeyValueWorkload(KeyValueOptions(cas=share), NODES, {}).small_script()
     assert any(operation.f == "cas" for operation in script) == bool(share)
 
 
@@ -365,12 +365,12 @@ def test_the_first_two_transfers_of_a_small_script_overdraw_only_together():
 
 
 def test_writes_first_lasts_until_a_write_succeeds_and_adds_none_to_pure_reads():
-    workload = KeyValue(KeyValueOptions(reads=0.9, writes_first=True), NODES, {})
+    workload = KeyValueWorkload(KeyValueOptions(reads=0.9, writes_first=True), NODES, {})
     unanswered = generate(workload, 30)
     assert {operation.f for operation in unanswered} == {"write"}
     workload.outcome(unanswered[0], {})
     assert "read" in {operation.f for operation in generate(workload, 30)}
-    only_reads = KeyValue(KeyValueOptions(reads=1, writes_first=True), NODES, {})
+    only_reads = KeyValueWorkload(KeyValueOptions(reads=1, writes_first=True), NODES, {})
     assert {operation.f for operation in generate(only_reads, 30)} == {"read"}
 
 

@@ -13,12 +13,12 @@ FAILING_DISK = """
 import subprocess, sys
 from pathlib import Path
 from chaosctl.node.messages import Disk
-from chaosctl.services.adapter.guard import Guard
+from chaosctl.services.adapter.guard import ProcessGuard
 from chaosctl.services.linux.disk_errors import FAILING_CALLS, DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 
 errors = DiskErrors(Path("data"), lambda: print("effect", flush=True))
-guard = Guard(None, SlowDisk(FAILING_CALLS, print), print, sys.exit, [errors])
+guard = ProcessGuard(None, SlowDisk(FAILING_CALLS, print), print, sys.exit, [errors])
 errors.set_fault(Disk(**{sys.argv[1]: True}))
 guard.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", *sys.argv[2:]])).wait()
 """

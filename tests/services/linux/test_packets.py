@@ -23,7 +23,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.packets import SwitchedNetwork
 from tests.conftest import HANG_TIMEOUT_S, is_as_expected
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.waiting import wait_until
@@ -126,7 +126,7 @@ with socket.create_connection((sys.argv[1], 80)) as first:
 def test_a_power_cut_drops_unsent_data(loses_power, arrives):
     """The operating system of a killed process still sends what it has written; a machine without power does not."""
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", POWER_CUT_RECEIVER) as receiver,
         run_in_namespace(network, "n2", POWER_CUT_SENDER) as sender,
     ):
@@ -152,7 +152,7 @@ def run_in_namespace(network, node, program):
 @pytest.mark.usefixtures("mark")
 def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", RESET_SERVER) as server,
     ):
         with run_in_namespace(network, "n2", RESET_CLIENT) as client:
@@ -182,7 +182,7 @@ with socket.socket(type=socket.SOCK_DGRAM) as udp:
 @pytest.mark.usefixtures("mark")
 def test_held_packets_arrive_in_order_when_the_hold_ends_and_no_sooner():
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", HOLD_RECEIVER) as receiver,
     ):
         network.add_effect(hold := Effect(lambda source, *_: source == "n2", held=True))
@@ -214,7 +214,7 @@ with socket.socket(type=socket.SOCK_DGRAM) as udp:
 @pytest.mark.usefixtures("mark")
 def test_a_packet_does_not_wait_for_an_earlier_one_with_a_longer_delay():
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", FIRST_RECEIVER) as receiver,
     ):
         network.add_effect(Effect(lambda source, *_: source == "n2", delay=partial(next, iter([3600, 0]))))
@@ -227,7 +227,7 @@ def test_a_packet_does_not_wait_for_an_earlier_one_with_a_longer_delay():
 @pytest.mark.usefixtures("mark")
 def test_multicast_and_broadcast_arrive_but_cross_no_partition(host):
     with (
-        PacketNetwork(["n1", "n2", "n3"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2", "n3"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n1", FIRST_RECEIVER) as receiver,
     ):
         network.add_effect(Effect(lambda source, dest, _: (source, dest) == ("n2", "n1"), cut=True))
@@ -248,7 +248,7 @@ print(struct.unpack_from("H", fcntl.ioctl(socket.socket(), SIOCGIFFLAGS, struct.
 def test_the_device_of_a_node_says_that_it_can_broadcast_and_multicast():
     up, broadcast, multicast = 0x1, 0x2, 0x1000
     with (
-        PacketNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
+        SwitchedNetwork(["n1", "n2"], [80], NetworkTable(), {}, seed=1) as network,
         run_in_namespace(network, "n2", PRINT_FLAGS) as program,
     ):
         flags = int(program.communicate(timeout=HANG_TIMEOUT_S)[0])

@@ -16,13 +16,13 @@ pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_filter(), reason
 STALLED_DISK = """
 import os, queue, signal, subprocess, sys, time
 from pathlib import Path
-from chaosctl.services.adapter.guard import Guard
+from chaosctl.services.adapter.guard import ProcessGuard
 from chaosctl.services.linux.slow_disk import DISK_CALLS, SlowDisk
 from chaosctl.support.process_tree import signal_tree
 
 effects = queue.SimpleQueue()
 disk = SlowDisk(DISK_CALLS, lambda: effects.put(None))
-guard = Guard(None, disk, print, sys.exit)
+guard = ProcessGuard(None, disk, print, sys.exit)
 
 def start(code, delay_s=3600):
     disk.set_delay(delay_s)

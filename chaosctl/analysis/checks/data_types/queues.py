@@ -53,11 +53,11 @@ class TotalQueue:
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, self._model)
-        tally = Tally.of(recording, queues)
+        tally = QueueTally.of(recording, queues)
         result = self.find_violation(tally) or _judge_completeness(recording, queues, tally)
         return replace(result, counts=tally.counts(), tells_loss=tally.lost_count > 0)
 
-    def find_violation(self, tally: "Tally") -> CheckResult | None:
+    def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         """Report the worst anomaly that this check forbids."""
         if tally.invented:
             return _report_invented(tally.invented[0])
@@ -73,7 +73,7 @@ class FifoQueue(TotalQueue):
 
     harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes", "doubled-writes"), is_main=False)
 
-    def find_violation(self, tally: "Tally") -> CheckResult | None:
+    def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         if violation := super().find_violation(tally):
             return violation
         if tally.duplicates:
@@ -239,7 +239,7 @@ class _QueueHistory:
         return repeated
 
 
-class Tally(NamedTuple):
+class QueueTally(NamedTuple):
     """The anomalies and totals of all queues in a history."""
 
     invented: list[_Received]
@@ -277,7 +277,7 @@ class Tally(NamedTuple):
         }
 
 
-def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally: Tally) -> CheckResult:
+def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally: QueueTally) -> CheckResult:
     """Pass a history without violations only if every acknowledged message was received."""
     missing = sum(len(queue.missing) for queue in queues)
     if not tally.received_count:
@@ -343,7 +343,7 @@ def _report_invented(received: _Received) -> CheckResult:
     return violated(f"{text}.", operation_evidence(dequeue.last, text))
 
 
-def _report_lost(tally: Tally) -> CheckResult:
+def _report_lost(tally: QueueTally) -> CheckResult:
     """Report the lost messages of all queues. The evidence ends where the first queue first lacked one."""
     why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
     if excused := sum(queue.unanswered_dequeue_count for queue in tally.lossy_queues):

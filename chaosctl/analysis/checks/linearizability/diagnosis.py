@@ -14,7 +14,7 @@ The search only says that no valid order exists. For this history of a register,
 - The *blamed* operation is the one whose answer is most likely wrong: the read. Its only valid answer is 2.
 - An *overwrite* proves that the blamed operation saw a stale value: `write 2` had replaced 1 before the read began.
 
-A `Step` is an operation as the search sees it, and `calls[step.number]` is the same operation in the history.
+An `ObjectOperation` is an operation as the search sees it, and `calls[step.number]` is the same one in the history.
 A *cas* is a compare-and-set: it finds one value and stores another.
 """
 
@@ -25,8 +25,8 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import call_text, operation_evidence, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
-from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, Step
-from chaosctl.analysis.checks.linearizability.search import SearchResult, search
+from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
+from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,
@@ -54,7 +54,7 @@ MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
 
 
 def explain_violation(
-    key: Hashable, calls: list[Call], steps: list[Step], model: Model, result: SearchResult
+    key: Hashable, calls: list[Call], steps: list[ObjectOperation], model: Model, result: LinearizationResult
 ) -> CheckResult:
     """Return the failed check for one object. `result` is the search result for all of its `steps`."""
     diagnosis = _Diagnosis(steps, model, result)
@@ -69,13 +69,13 @@ class _Overwrite(NamedTuple):
     """Proof that a read is stale: `witness` wrote or read a newer value, and returned before the read began."""
 
     newer_value: object
-    witness: Step
+    witness: ObjectOperation
 
 
 class _Diagnosis:
     """What went wrong in the history of one object. The module's docstring explains the attributes' terms."""
 
-    def __init__(self, steps: list[Step], model: Model, result: SearchResult) -> None:
+    def __init__(self, steps: list[ObjectOperation], model: Model, result: LinearizationResult) -> None:
         self.model = model
         self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
         answered = [step for step in self.invalid_prefix if step.return_row is not None]
@@ -109,7 +109,7 @@ class _Diagnosis:
 
     def numbers_to_show(self) -> list[int]:
         """Return the numbers of the most relevant steps, each once, in order of invocation."""
-        by_relevance: list[Step | None] = [self.blamed, self.last_answered]
+        by_relevance: list[ObjectOperation | None] = [self.blamed, self.last_answered]
         if self.overwrite:
             by_relevance += [self.overwrite.witness, self._missed_write()]
         by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_SHOWN_VALID_ANSWERS]]
@@ -121,7 +121,7 @@ class _Diagnosis:
         distinct = list(dict.fromkeys(numbers))
         return sorted(distinct[:MAX_SHOWN_OPERATIONS])
 
-    def _missed_write(self) -> Step | None:
+    def _missed_write(self) -> ObjectOperation | None:
         """Return an update that the blamed operation should have seen, if one is known."""
         if self.overwrite:
             return self._writer_of(self.overwrite.newer_value)
@@ -129,7 +129,7 @@ class _Diagnosis:
             return self._writer_of(self.valid_answers[0])
         return None
 
-    def _writer_of(self, value: object) -> Step | None:
+    def _writer_of(self, value: object) -> ObjectOperation | None:
         """Return the update that produced a state, or None for the initial state."""
         writers = [step for step in self.invalid_prefix if step.written == value]
         if writers:
@@ -146,7 +146,9 @@ class _Diagnosis:
 # Which operation is wrong, and how to prove it.
 
 
-def _blame(steps: list[Step], involved: Iterable[Step], model: Model, last_answered: Step) -> Step:
+def _blame(
+    steps: list[ObjectOperation], involved: Iterable[ObjectOperation], model: Model, last_answered: ObjectOperation
+) -> ObjectOperation:
     """Return the operation whose removal leaves the longest valid prefix. This is usually `last_answered`.
 
     Its answer ends the invalid prefix, but the wrong answer can be that of an earlier read.
@@ -160,14 +162,14 @@ def _blame(steps: list[Step], involved: Iterable[Step], model: Model, last_answe
     return max(suspects, key=lambda suspect: _valid_returns_without(steps, model, suspect))
 
 
-def _valid_returns_without(steps: list[Step], model: Model, suspect: Step) -> int:
+def _valid_returns_without(steps: list[ObjectOperation], model: Model, suspect: ObjectOperation) -> int:
     """Return how many returns have a valid order if one step is left out. A valid history gets the highest score."""
     others = [step for step in steps if step.number != suspect.number]
     result = search(others, model, MAX_CONFIGURATIONS_PER_SUSPECT)
     return len(steps) if result.is_linearizable else result.valid_returns
 
 
-def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overwrite | None:
+def _overwrite_before(steps: Sequence[ObjectOperation], model: Model, read: ObjectOperation) -> _Overwrite | None:
     """Return proof that the value of `read` was overwritten before it began, or None.
 
     The proof needs a value that was written only once, because such a value cannot come back. The object had held it
@@ -190,7 +192,7 @@ def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overw
     return None
 
 
-def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
+def _is_unique(value: object, steps: Sequence[ObjectOperation], model: Model) -> bool:
     """Return whether a value has exactly one source: one write, or the initial state."""
     written = [step.written for step in steps if step.f not in model.reads]
     if NO_VALUE in written:
@@ -198,7 +200,7 @@ def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
     return [model.initial, *written].count(value) == 1
 
 
-def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
+def _present_since(value: object, steps: Sequence[ObjectOperation], model: Model) -> int:
     """Return the row by which the object had certainly held a unique value, or END_OF_TIME."""
     if value == model.initial:
         return BEFORE_FIRST_ROW
@@ -209,7 +211,7 @@ def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
 # Wording.
 
 
-def _why_invalid(key: Hashable, call: Call, step: Step, overwrite: _Overwrite | None) -> str:
+def _why_invalid(key: Hashable, call: Call, step: ObjectOperation, overwrite: _Overwrite | None) -> str:
     operation = call_text(call, key)
     if overwrite is None:
         return f"No valid order of the operations explains this answer: {operation}."

@@ -22,9 +22,9 @@ from chaosctl.analysis.checks.consistency.objects import (
 )
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
-from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation
-from chaosctl.analysis.checks.linearizability.plan import Step
-from chaosctl.analysis.checks.linearizability.search import SearchResult
+from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Reveals
+from chaosctl.analysis.checks.linearizability.plan import ObjectOperation
+from chaosctl.analysis.checks.linearizability.search import LinearizationResult
 from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.linearizability.shrink import shortest_invalid_prefix
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
@@ -128,7 +128,9 @@ def judge_objects(
 
 
 def _earliest(
-    violations: dict[Hashable, SearchResult], steps: dict[Hashable, list[Step]], models: Mapping[Hashable, Model]
+    violations: dict[Hashable, LinearizationResult],
+    steps: dict[Hashable, list[ObjectOperation]],
+    models: Mapping[Hashable, Model],
 ) -> Hashable:
     """Return the key whose history was the first to become invalid."""
 
@@ -142,7 +144,7 @@ def _earliest(
 # The input of the search.
 
 
-def steps_of(calls: list[Call], model: Model) -> list[Step]:
+def steps_of(calls: list[Call], model: Model) -> list[ObjectOperation]:
     """Convert the calls of one object to steps. The number of a step is the position of its call in `calls`.
 
     A search needs only the name of each operation, one value, and the rows of the history at which the operation began
@@ -162,12 +164,14 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
         has_result = request.f in model.result_operations
         if answer is not None and answer.type == "ok":
             value = answer.value if has_result else request.value
-            steps.append(Step(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index))
+            steps.append(
+                ObjectOperation(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index)
+            )
         elif call.outcome == "info" and request.f not in model.reads:
             value = _bare_value(request.value, keyed=keyed)
             if has_result:  # A dequeue may have removed a message, but the client never learned which one.
                 value = model.without_answer(value)
-            steps.append(Step(number, request.f, value, request.index, return_row=None))
+            steps.append(ObjectOperation(number, request.f, value, request.index, return_row=None))
     return steps
 
 
@@ -189,7 +193,7 @@ def _why_nothing_compared(model: Model) -> str:
     return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
-def _count_compared(calls: list[Call], steps: Sequence[Step], model: Model) -> int:
+def _count_compared(calls: list[Call], steps: Sequence[ObjectOperation], model: Model) -> int:
     """Count the answers of one object that could have been wrong. With none, a system without storage would pass.
 
     An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
@@ -211,7 +215,7 @@ def _count_compared(calls: list[Call], steps: Sequence[Step], model: Model) -> i
             continue
         observed = model.observation(step.f, step.value)
         follows_update = first_update_row < step.invocation_row  # A row is a position in the history.
-        if observed is Observation.UPDATE or (observed is Observation.NO_UPDATE and follows_update):
+        if observed is Reveals.UPDATE or (observed is Reveals.NO_UPDATE and follows_update):
             count += 1
         if step.return_row < first_update_row and model.is_update(step.f, step.value):
             first_update_row = step.return_row

@@ -39,7 +39,7 @@ TXN_READS = ("r", "read")
 TXN_WRITES = ("w", "write")
 
 
-class Observation(Enum):
+class Reveals(Enum):
     """What the result of a successful operation shows about earlier updates."""
 
     UPDATE = auto()
@@ -105,13 +105,13 @@ class Model:
         """Return whether the operation stores something that later answers can show."""
         return f not in self.result_operations
 
-    def observation(self, f: str, value: Any) -> Observation:
+    def observation(self, f: str, value: Any) -> Reveals:
         """Return what a successful operation with this value shows about earlier updates."""
         if f == "cas":  # It has no result, but its success shows that the register held the expected value.
-            return Observation.UPDATE
+            return Reveals.UPDATE
         if f not in self.result_operations:
-            return Observation.NOT_A_READ
-        return Observation.NO_UPDATE if value in EMPTY_ANSWERS else Observation.UPDATE
+            return Reveals.NOT_A_READ
+        return Reveals.NO_UPDATE if value in EMPTY_ANSWERS else Reveals.UPDATE
 
 
 # Registers, key-value stores and counters.
@@ -199,7 +199,7 @@ class MultiRegister(Model):
     def is_update(self, f: str, value: Transaction) -> bool:
         return any(kind in TXN_WRITES for kind, _key, _content in value)
 
-    def observation(self, f: str, value: Transaction) -> Observation:
+    def observation(self, f: str, value: Transaction) -> Reveals:
         """Look for a value that another transaction wrote. Reading its own writes proves nothing."""
         written_keys: set[Hashable] = set()
         external_reads = []
@@ -210,10 +210,10 @@ class MultiRegister(Model):
                 external_reads.append((key, content))
 
         if not external_reads:
-            return Observation.NOT_A_READ
+            return Reveals.NOT_A_READ
         assumed = self.initial if self.is_initial_assumed else ()
         shows_update = any(content is not None and (key, content) not in assumed for key, content in external_reads)
-        return Observation.UPDATE if shows_update else Observation.NO_UPDATE
+        return Reveals.UPDATE if shows_update else Reveals.NO_UPDATE
 
 
 class KeyValue(Model):
@@ -253,10 +253,10 @@ class Counter(Model):
     def accepts(self, f: str, value: object) -> bool:
         return type(value) is int or (f == "increment" and value is None)
 
-    def observation(self, f: str, value: Any) -> Observation:
+    def observation(self, f: str, value: Any) -> Reveals:
         if f != "read":
-            return Observation.NOT_A_READ
-        return Observation.NO_UPDATE if value == 0 else Observation.UPDATE
+            return Reveals.NOT_A_READ
+        return Reveals.NO_UPDATE if value == 0 else Reveals.UPDATE
 
 
 # Locks.

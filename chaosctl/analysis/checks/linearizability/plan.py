@@ -55,7 +55,7 @@ class SearchPlan:
     `points` starts empty and grows on demand, because most violations appear early in a history.
     """
 
-    def __init__(self, steps: Sequence[Step], model: Model) -> None:
+    def __init__(self, steps: Sequence[ObjectOperation], model: Model) -> None:
         self.steps = steps
         self.transitions = Transitions(model)
         self.points: list[ReturnPoint] = []
@@ -141,7 +141,7 @@ def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
 # The input: the steps of a history.
 
 
-class Step(msgspec.Struct, frozen=True, gc=False):
+class ObjectOperation(msgspec.Struct, frozen=True, gc=False):
     """An operation on one object. Its two rows are indexes in the history, and give the order in real time."""
 
     number: int
@@ -174,7 +174,7 @@ class Step(msgspec.Struct, frozen=True, gc=False):
         return self.value if self.f in ("write", "put") else NO_VALUE
 
 
-def timeline(steps: Sequence[Step]) -> Iterator[tuple[int, bool]]:
+def timeline(steps: Sequence[ObjectOperation]) -> Iterator[tuple[int, bool]]:
     """Yield each invocation and return in the order of the history, as (index in `steps`, whether it is a return)."""
     returns: list[tuple[int, int]] = []  # A heap of (row, index).
     for index, step in enumerate(steps):
@@ -208,7 +208,7 @@ class _PendingOperations:
         self._read_snapshot: tuple[Pending, ...] | None = None
         self._reads_by_state: dict[int, Bits] = {}
 
-    def invoke(self, index: int, step: Step) -> Bits:
+    def invoke(self, index: int, step: ObjectOperation) -> Bits:
         """Add an operation, and return its bit."""
         # If no bit is free, the n pending operations hold exactly the lowest n bits. The next one is then unused.
         pending_count = len(self._updates) + len(self._reads)

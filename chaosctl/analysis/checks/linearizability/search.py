@@ -35,7 +35,14 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import Model
-from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, ReturnPoint, SearchPlan, Step, Transitions
+from chaosctl.analysis.checks.linearizability.plan import (
+    NO_STATE,
+    Bits,
+    ObjectOperation,
+    ReturnPoint,
+    SearchPlan,
+    Transitions,
+)
 from chaosctl.support.units import END_OF_TIME
 
 MAX_MEMORY_BYTES = 350_000_000
@@ -56,7 +63,7 @@ _Visits = dict[tuple[int, int, Bits], list[Bits]]
 """By (position, state, needed), the optional sets with which the search has been there."""
 
 
-class SearchResult(NamedTuple):
+class LinearizationResult(NamedTuple):
     """The outcome of a search, and the number of configurations that it visited."""
 
     is_linearizable: bool | None
@@ -66,23 +73,23 @@ class SearchResult(NamedTuple):
     """For a valid history, the input of `trail.order_of`."""
     valid_returns: int = 0
     """If the search found no order, how far it got: the history has a valid order up to this many returns."""
-    conflict: tuple[Step, ...] = ()
+    conflict: tuple[ObjectOperation, ...] = ()
     """The conflicting steps, if the zone shortcut found them."""
     impossible_read_row: int | None = None
     """The row at which an impossible read returned, if that shortcut found one."""
 
 
-def search(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
+def search(steps: Sequence[ObjectOperation], model: Model, budget: int) -> LinearizationResult:
     """Search at most `budget` configurations. `steps` must be in order of invocation."""
     return search_plan(SearchPlan(steps, model), budget)
 
 
-def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
+def search_plan(plan: SearchPlan, budget: int) -> LinearizationResult:
     """Search depth first. The caller keeps the plan in order to pass it to `trail.order_of`."""
     if not plan.points:
         plan.grow()
     if not plan.points:  # No operation returned, so there is no answer to explain.
-        return SearchResult(is_linearizable=True, configurations=0)
+        return LinearizationResult(is_linearizable=True, configurations=0)
     transitions = plan.transitions
     points = plan.points
     lookahead = _Lookahead(plan) if transitions.model.only_grows else None
@@ -96,7 +103,7 @@ def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
         configuration = _advance(stack, plan, stack.pop())
         position, state, needed, optional, trail = configuration
         if position == len(points):  # `_advance` got past the last return of the history.
-            return SearchResult(is_linearizable=True, configurations=visited, trail=trail)
+            return LinearizationResult(is_linearizable=True, configurations=visited, trail=trail)
         if not _record_visit(seen, (position, state, needed), optional):  # Dominance.
             continue
 
@@ -104,12 +111,12 @@ def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
         bit_set_bytes = (needed | optional).bit_length() // 4  # Two sets, at 8 bits per byte.
         memory_bytes = transitions.size_bytes + (CONFIGURATION_BYTES + bit_set_bytes) * (visited + len(stack))
         if visited > budget or memory_bytes > MAX_MEMORY_BYTES:
-            return SearchResult(is_linearizable=None, configurations=visited, valid_returns=furthest)
+            return LinearizationResult(is_linearizable=None, configurations=visited, valid_returns=furthest)
 
         furthest = max(furthest, position)
         if lookahead is None or not lookahead.is_dead_end(configuration):
             _push_successors(stack, plan, configuration)
-    return SearchResult(is_linearizable=False, configurations=visited, valid_returns=furthest)
+    return LinearizationResult(is_linearizable=False, configurations=visited, valid_returns=furthest)
 
 
 # One step of the search. Each pruning rule is named in a comment where it applies.

@@ -43,32 +43,32 @@ from itertools import pairwise
 import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import Model, Register
-from chaosctl.analysis.checks.linearizability.plan import Step, timeline
-from chaosctl.analysis.checks.linearizability.search import SearchResult, search
+from chaosctl.analysis.checks.linearizability.plan import ObjectOperation, timeline
+from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 
-Conflict = tuple[Step, ...]
+Conflict = tuple[ObjectOperation, ...]
 """Steps that have no valid order. Empty if there are none."""
 
 ValueBits = int
 """A set of values. Each distinct value has one bit, so that unions and intersections are fast."""
 
 
-def decide_linearizability(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
+def decide_linearizability(steps: Sequence[ObjectOperation], model: Model, budget: int) -> LinearizationResult:
     """Decide whether the steps are linearizable. For a register, two shortcuts often make the search unnecessary."""
     if isinstance(model, Register):
         conflict = find_zone_conflict(steps, model.initial)
         if conflict is not None:  # The zones decided the history. An empty conflict means that it is valid.
-            return SearchResult(is_linearizable=not conflict, configurations=0, conflict=conflict)
+            return LinearizationResult(is_linearizable=not conflict, configurations=0, conflict=conflict)
 
         read = find_impossible_read(steps, model.initial)
         if read is not None:
-            return SearchResult(is_linearizable=False, configurations=0, impossible_read_row=read.return_row)
+            return LinearizationResult(is_linearizable=False, configurations=0, impossible_read_row=read.return_row)
     return search(steps, model, budget)
 
 
-def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | None:
+def find_zone_conflict(steps: Sequence[ObjectOperation], initial: Hashable) -> Conflict | None:
     """Decide whether the steps are linearizable.
 
     There are three possible results:
@@ -78,7 +78,7 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
     - None: a value is written twice, so zones cannot decide the history and the caller must search.
     """
     values = _StepsByValue()
-    unanswered: dict[Hashable, Step] = {}
+    unanswered: dict[Hashable, ObjectOperation] = {}
     for step in steps:
         if step.f == "read":
             values.readers[step.value].append(step)
@@ -101,7 +101,7 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
     return _find_block_conflict(values, initial)
 
 
-def find_impossible_read(steps: Sequence[Step], initial: Hashable) -> Step | None:
+def find_impossible_read(steps: Sequence[ObjectOperation], initial: Hashable) -> ObjectOperation | None:
     """Return the first read or cas that observed a value which the register cannot have held, or None."""
     values = _PossibleValues(initial)
     for index, is_return in timeline(steps):
@@ -123,10 +123,10 @@ class _Block(msgspec.Struct):
 
     first_return: int = END_OF_TIME
     last_invocation: int = BEFORE_FIRST_ROW - 1
-    first_to_return: Step | None = None
-    last_invoked: Step | None = None
+    first_to_return: ObjectOperation | None = None
+    last_invoked: ObjectOperation | None = None
 
-    def extend(self, step: Step, before: Step | None) -> Conflict:
+    def extend(self, step: ObjectOperation, before: ObjectOperation | None) -> Conflict:
         """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
         return_row = step.end_row
         if before is not None and return_row < before.invocation_row:
@@ -143,12 +143,12 @@ class _Block(msgspec.Struct):
 class _StepsByValue(msgspec.Struct):
     """For each value its write, its reads, and the first cas that replaced it."""
 
-    writer: dict[Hashable, Step] = msgspec.field(default_factory=dict)
-    readers: dict[Hashable, list[Step]] = msgspec.field(default_factory=lambda: defaultdict(list))
-    replacer: dict[Hashable, Step] = msgspec.field(default_factory=dict)
+    writer: dict[Hashable, ObjectOperation] = msgspec.field(default_factory=dict)
+    readers: dict[Hashable, list[ObjectOperation]] = msgspec.field(default_factory=lambda: defaultdict(list))
+    replacer: dict[Hashable, ObjectOperation] = msgspec.field(default_factory=dict)
 
 
-def _add_observed_writes(values: _StepsByValue, unanswered: dict[Hashable, Step]) -> None:
+def _add_observed_writes(values: _StepsByValue, unanswered: dict[Hashable, ObjectOperation]) -> None:
     """Move the unanswered updates whose value was observed to `values`. The others need not have happened.
 
     If such an update is a cas, it observed a value in turn. That value's update must then have happened too.
@@ -249,7 +249,7 @@ def _find_overlap(blocks: list[_Block]) -> Conflict:
 
 def _zone_ends(*blocks: _Block) -> Conflict:
     """Return the steps that begin and end these zones, each once."""
-    by_number: dict[int, Step] = {}
+    by_number: dict[int, ObjectOperation] = {}
     for block in blocks:
         for step in (block.first_to_return, block.last_invoked):
             if step is not None:
@@ -288,11 +288,11 @@ class _PossibleValues:
         self._updates: list[ValueBits] = []
         """The value of every update so far, in order of invocation."""
         self._pending_updates: dict[int, ValueBits] = {}
-        """The value of each pending update that will return, by `Step.number`."""
+        """The value of each pending update that will return, by `ObjectOperation.number`."""
         self._invocations: dict[int, _Invocation] = {}
-        """The operations that have yet to return, by `Step.number`."""
+        """The operations that have yet to return, by `ObjectOperation.number`."""
 
-    def invoke(self, step: Step) -> None:
+    def invoke(self, step: ObjectOperation) -> None:
         """Add the value of an update, and remember what the operation may observe so far."""
         concurrent = self._indeterminate
         for bit in self._pending_updates.values():
@@ -310,7 +310,7 @@ class _PossibleValues:
         if step.return_row is not None:
             self._invocations[step.number] = _Invocation(self._possible, concurrent, len(self._updates))
 
-    def complete(self, step: Step) -> bool:
+    def complete(self, step: ObjectOperation) -> bool:
         """Narrow the values at the return of `step`. Return False if it observed an impossible one."""
         invocation = self._invocations.pop(step.number)
         # The concurrent updates are those that were pending at the invocation, and those that began since.

@@ -1,7 +1,7 @@
 """Reduces a history that is not linearizable to a small counterexample, for `diagnosis` to explain.
 
 A history is *valid* if it is linearizable: some order of its operations respects real time and explains every answer.
-A `Step` is one operation. The reduction has two stages:
+An `ObjectOperation` is one operation. The reduction has two stages:
 
 1. Cut the history after its first impossible answer. Every prefix of a linearizable history is linearizable, so there
    is a shortest invalid prefix.
@@ -21,10 +21,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import (
+    ObjectOperation,
     SearchPlan,
-    Step,
 )
-from chaosctl.analysis.checks.linearizability.search import SearchResult, search, search_plan
+from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search, search_plan
 from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.linearizability.trail import Linearization, order_of
 
@@ -38,7 +38,9 @@ MAX_TRIED_ANSWERS = 12
 """`valid_answers` tries this many answers. Each costs a search."""
 
 
-def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResult) -> list[Step]:
+def shortest_invalid_prefix(
+    steps: list[ObjectOperation], model: Model, result: LinearizationResult
+) -> list[ObjectOperation]:
     """Find the shortest invalid prefix by exponential and binary search. `result` is that of the whole history."""
     if result.impossible_read_row is not None:
         # A shortcut found the violation without a search, so we do not know yet how far a search gets.
@@ -65,7 +67,7 @@ def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResul
     return prefix_until(steps, model, return_rows[high])
 
 
-def prefix_until(steps: list[Step], model: Model, end_row: int) -> list[Step]:
+def prefix_until(steps: list[ObjectOperation], model: Model, end_row: int) -> list[ObjectOperation]:
     """Return the history up to row `end_row`. Operations that return later lose their answer.
 
     Such an update may or may not have taken effect by then. Such a read says nothing, so it is left out.
@@ -82,14 +84,14 @@ def prefix_until(steps: list[Step], model: Model, end_row: int) -> list[Step]:
     return prefix
 
 
-def linearization_of(steps: list[Step], model: Model) -> Linearization:
+def linearization_of(steps: list[ObjectOperation], model: Model) -> Linearization:
     """Return a valid order of the steps, or [] if the search finds none."""
     plan = SearchPlan(steps, model)
     result = search_plan(plan, MAX_CONFIGURATIONS)
     return order_of(plan, result.trail) if result.is_linearizable else []
 
 
-def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
+def shrink(steps: list[ObjectOperation], model: Model, last: ObjectOperation) -> list[ObjectOperation]:
     """Remove the reads, and a register's unread writes, that the violation does not need.
 
     `last` is the step whose return ends the invalid prefix. It always stays.
@@ -121,7 +123,9 @@ def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
     return counterexample
 
 
-def valid_answers(steps: list[Step], model: Model, read: Step, order: Linearization) -> list[Hashable]:
+def valid_answers(
+    steps: list[ObjectOperation], model: Model, read: ObjectOperation, order: Linearization
+) -> list[Hashable]:
     """Return answers with which `read` would make the steps valid. There may be more, since only likely ones are tried.
 
     `order` is a valid order of the steps before the violation. It supplies the states that the object has had.
@@ -138,7 +142,9 @@ def valid_answers(steps: list[Step], model: Model, read: Step, order: Linearizat
     return answers
 
 
-def _likely_states(others: list[Step], model: Model, read: Step, order: Linearization) -> list[Hashable]:
+def _likely_states(
+    others: list[ObjectOperation], model: Model, read: ObjectOperation, order: Linearization
+) -> list[Hashable]:
     """Return states that a read may have met: the latest, the results of concurrent updates, then older ones."""
     newest_first = [state for _number, state in reversed(order)]
     latest = newest_first[0] if newest_first else model.initial
@@ -148,12 +154,12 @@ def _likely_states(others: list[Step], model: Model, read: Step, order: Lineariz
     return [state for state in distinct if state is not IMPOSSIBLE]
 
 
-def _is_invalid(steps: list[Step], model: Model) -> bool:
+def _is_invalid(steps: list[ObjectOperation], model: Model) -> bool:
     """Return whether the steps certainly have no valid order. A search that gives up does not count."""
     return decide_linearizability(steps, model, MAX_CONFIGURATIONS).is_linearizable is False
 
 
-def _without_unread_writes(steps: list[Step], model: Model, last: Step) -> list[Step]:
+def _without_unread_writes(steps: list[ObjectOperation], model: Model, last: ObjectOperation) -> list[ObjectOperation]:
     """Remove a register's writes whose value no read or compare-and-set found, except `last`.
 
     No answer depends on such a write, so removing it cannot make a valid history invalid.
@@ -164,16 +170,16 @@ def _without_unread_writes(steps: list[Step], model: Model, last: Step) -> list[
     return [step for step in steps if step.f != "write" or step is last or step.value in observed]
 
 
-def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
+def _with_writers(steps: list[ObjectOperation], involved: tuple[ObjectOperation, ...]) -> list[ObjectOperation]:
     """Return the `involved` steps of a register and, transitively, the writers of their values.
 
     Without its writer a read would be invalid for the wrong reason: it would return a value that nobody wrote.
     """
-    writers: dict[Hashable, list[Step]] = {}
+    writers: dict[Hashable, list[ObjectOperation]] = {}
     for step in steps:
         if step.f != "read":
             writers.setdefault(step.written, []).append(step)
-    by_number: dict[int, Step] = {}
+    by_number: dict[int, ObjectOperation] = {}
     to_visit = list(involved)
     while to_visit:
         step = to_visit.pop()

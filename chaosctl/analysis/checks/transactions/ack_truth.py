@@ -39,7 +39,7 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
 from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.transactions import Transaction, settled_by_ns, transactions_of
+from chaosctl.analysis.history.transactions import DistributedTransaction, settled_by_ns, transactions_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, most_severe, overdue, passed, violated
 
@@ -66,7 +66,7 @@ class AckTruth:
 def _judge_commits(recording: Recording) -> CheckResult:
     """Group requests and transactions by their legs, and compare the numbers in each group."""
     calls = calls_by_legs(recording)
-    transactions: dict[Legs, list[Transaction]] = {legs: [] for legs in calls}
+    transactions: dict[Legs, list[DistributedTransaction]] = {legs: [] for legs in calls}
     for transaction in transactions_of(recording).values():
         if legs := _known_legs(transaction):
             transactions.setdefault(legs, []).append(transaction)
@@ -92,7 +92,7 @@ def _judge_commits(recording: Recording) -> CheckResult:
     return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
 
 
-def _known_legs(transaction: Transaction) -> Legs | None:
+def _known_legs(transaction: DistributedTransaction) -> Legs | None:
     """Return a transaction's legs, or None if the nodes have not reported all of them.
 
     A transfer only moves money or goods, so its legs add up to zero. If they do not, a node's part is missing.
@@ -108,7 +108,7 @@ def _known_legs(transaction: Transaction) -> Legs | None:
 
 
 def _find_too_few_commits(
-    recording: Recording, legs: Legs, calls: list[Call], transactions: list[Transaction]
+    recording: Recording, legs: Legs, calls: list[Call], transactions: list[DistributedTransaction]
 ) -> CheckResult | None:
     """Among requests and transactions with the same legs, find more acknowledgements than commits.
 
@@ -139,11 +139,13 @@ def _find_too_few_commits(
     return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
 
-def _last_event_ns(transaction: Transaction) -> int:
+def _last_event_ns(transaction: DistributedTransaction) -> int:
     return max(branch.last_event.time for branch in transaction.branches.values())
 
 
-def _find_too_many_commits(legs: Legs, calls: list[Call], transactions: list[Transaction]) -> CheckResult | None:
+def _find_too_many_commits(
+    legs: Legs, calls: list[Call], transactions: list[DistributedTransaction]
+) -> CheckResult | None:
     """Find more commits than requests that were not refused. A request without an answer may have committed."""
     transfer_text = legs_text(legs)
     acknowledged = [call for call in calls if call.outcome == "ok"]
@@ -170,7 +172,7 @@ def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence
         yield operation_evidence(call.last, f"{client_name(call.last)} asked to move {transfer_text} and {outcome}")
 
 
-def _branch_evidence(transactions: list[Transaction]) -> Iterator[Evidence]:
+def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evidence]:
     """Cite the last event of each branch, which is one node's part of a transaction."""
     for transaction in transactions[:MAX_EXAMPLES]:
         for branch in transaction.branches.values():

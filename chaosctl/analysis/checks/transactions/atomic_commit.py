@@ -22,7 +22,7 @@ from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, T
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
-from chaosctl.analysis.history.balances import Replay, replays_of
+from chaosctl.analysis.history.balances import AuditReplay, replays_of
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.event_types.transactions import (
@@ -40,7 +40,7 @@ from chaosctl.analysis.history.event_types.transactions import (
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import (
-    Transaction,
+    DistributedTransaction,
     branches_of,
     settled_by_ns,
     transactions_of,
@@ -194,7 +194,7 @@ class HeuristicsTold:
 # Atomicity.
 
 
-def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
+def _find_mixed_outcome(transaction: DistributedTransaction) -> CheckResult | None:
     """Find a transaction that one participant committed, although one aborted it or voted no.
 
     A branch has a vote of no only if its participant voted yes to no other copy of the prepare.
@@ -213,7 +213,7 @@ def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
     return violated(why, _step_evidence(commit), _step_evidence(objection))
 
 
-def _find_reversed_decision(transaction: Transaction, disk_loss_nodes: set[str]) -> CheckResult | None:
+def _find_reversed_decision(transaction: DistributedTransaction, disk_loss_nodes: set[str]) -> CheckResult | None:
     """Find a node that changed its decision, unless its disk lost data and with it perhaps the first decision."""
     first_decisions: dict[str, Decided] = {}
     for later in sorted(transaction.decisions, key=attrgetter("time")):
@@ -224,7 +224,7 @@ def _find_reversed_decision(transaction: Transaction, disk_loss_nodes: set[str])
     return None
 
 
-def _find_withdrawn_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+def _find_withdrawn_commit(recording: Recording, committed: list[DistributedTransaction]) -> CheckResult | None:
     """Find a commit that a participant can never follow, because the broker has deleted its half message."""
     withdrawals = {event.message: event for event in events_of(recording, MessageWithdrawn)}
     for transaction in committed:
@@ -236,7 +236,7 @@ def _find_withdrawn_commit(recording: Recording, committed: list[Transaction]) -
     return None
 
 
-def _find_missing_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+def _find_missing_commit(recording: Recording, committed: list[DistributedTransaction]) -> CheckResult | None:
     """Find a participant that has not followed a commit in time.
 
     A broker may have set the participant's message aside as a *dead letter*. An operator can still have it delivered,
@@ -255,11 +255,13 @@ def _find_missing_commit(recording: Recording, committed: list[Transaction]) -> 
     return inconclusive
 
 
-def _uncommitted_participants(transaction: Transaction) -> list[str]:
+def _uncommitted_participants(transaction: DistributedTransaction) -> list[str]:
     return sorted(transaction.participants - {commit.node for commit in transaction.events_of_type(Committed)})
 
 
-def _report_partial_commit(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
+def _report_partial_commit(
+    recording: Recording, transaction: DistributedTransaction, missing: list[str]
+) -> CheckResult:
     """Report a transaction that the `missing` participants have not committed yet."""
     first = transaction.events_of_type(Committed)[0]
     branches = transaction.branches
@@ -283,7 +285,7 @@ def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
     return None
 
 
-def _report_unexplained_balances(replay: Replay) -> CheckResult:
+def _report_unexplained_balances(replay: AuditReplay) -> CheckResult:
     actual = replay.audit.balances
     expected = replay.expected
     account = min(account for account in actual | expected if actual.get(account) != expected.get(account))

@@ -31,7 +31,7 @@ from chaosctl.analysis.checks.evidence import (
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.balances import (
     Audit,
-    Replay,
+    AuditReplay,
     balance_reads,
     final_audits,
     opening_balances,
@@ -221,7 +221,7 @@ def _report_stuck_transfers(recording: Recording, stuck: list[str], why: str, ev
     return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
 
-def _audited_change_by_gid(replays: list[Replay], unit: str) -> Counter[str]:
+def _audited_change_by_gid(replays: list[AuditReplay], unit: str) -> Counter[str]:
     """Return how much each transfer added to the audited total.
 
     A transfer of 5 that has left one account and not reached the other added -5. Once it arrives, or a compensating

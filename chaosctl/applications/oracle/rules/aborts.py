@@ -11,7 +11,14 @@ from typing import NamedTuple
 from chaosctl.applications.oracle.rules.leftovers import Grade, Leftovers
 from chaosctl.applications.oracle.rules.statuses import Statuses, moves_amount
 from chaosctl.applications.records.trials import Change, ReferenceRun
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of, kinds_of, new_value, without_rows
+from chaosctl.applications.reference.comparison import (
+    DataComparison,
+    Mismatch,
+    kind_of,
+    kinds_of,
+    new_value,
+    without_rows,
+)
 
 MAX_ROWS = 150
 """A larger difference is not searched for an abort, because that takes quadratic time."""
@@ -170,7 +177,7 @@ def _have_own_amounts(rows: list[Change], statuses: Statuses) -> bool:
 
 
 def find_early_cancellation(
-    mismatch: Mismatch, serial_run: ReferenceRun, actual: list[Change], statuses: Statuses, comparison: Comparison
+    mismatch: Mismatch, serial_run: ReferenceRun, actual: list[Change], statuses: Statuses, comparison: DataComparison
 ) -> Abort | None:
     """Return an abort if the second request of a race has stopped the first before its work, and otherwise None.
 
@@ -196,7 +203,7 @@ def find_early_cancellation(
     return _as_skipped_work(missing, serial_run, statuses, comparison)
 
 
-def _lacks_only_work(actual: Change, expected: Change, statuses: Statuses, comparison: Comparison) -> bool:
+def _lacks_only_work(actual: Change, expected: Change, statuses: Statuses, comparison: DataComparison) -> bool:
     """Return whether a row is the expected one without what the work fills in, such as the ID of the charge."""
     if kind_of(actual) != kind_of(expected):
         return False
@@ -205,7 +212,7 @@ def _lacks_only_work(actual: Change, expected: Change, statuses: Statuses, compa
 
 
 def _as_skipped_work(
-    missing: list[Change], serial_run: ReferenceRun, statuses: Statuses, comparison: Comparison
+    missing: list[Change], serial_run: ReferenceRun, statuses: Statuses, comparison: DataComparison
 ) -> Abort | None:
     """Return an abort if the missing rows are some work and its compensation. Any others among them are doubtful."""
     of_second_request = comparison.subtract(missing, serial_run.first_changes)

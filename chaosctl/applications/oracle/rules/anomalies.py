@@ -1,4 +1,4 @@
-"""What does an invariant return if a trial violates it? An `Anomaly`, which has the evidence but no wording yet."""
+"""What does an invariant return if a trial violates it? A `BrokenInvariant`, with the evidence but no wording yet."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff
 from chaosctl.applications.records.trials import Change
-from chaosctl.applications.reference.comparison import Comparison, Mismatch
+from chaosctl.applications.reference.comparison import DataComparison, Mismatch
 from chaosctl.applications.reference.names import differing_names, name_of
 
 SymptomKind = Literal[
@@ -62,7 +62,7 @@ class AnomalyType:
     """Whether chance or a timer often explains such a difference, so that `matters = ["*"]` leaves it to review."""
 
 
-class Anomaly(NamedTuple):
+class BrokenInvariant(NamedTuple):
     """The violation of an invariant in one trial."""
 
     type: AnomalyType
@@ -85,7 +85,7 @@ class Anomaly(NamedTuple):
     doubt: str = ""
     """Why the evidence is not conclusive."""
 
-    def names(self, comparison: Comparison) -> list[str]:
+    def names(self, comparison: DataComparison) -> list[str]:
         """Return the tables and columns that differ, as `[expect]` names them."""
         if self.name or self.column:
             return [self.name or name_of(self.rows.surplus[0], self.column)]

@@ -13,14 +13,14 @@ from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import Change, Store
 from chaosctl.applications.reference.comparison import (
     ABSENT,
-    Comparison,
+    DataComparison,
     Mismatch,
     by_kind,
     kind_of,
     kinds_of,
     tables_of,
 )
-from chaosctl.applications.reference.projections import Step, step_s
+from chaosctl.applications.reference.projections import Delta, step_s
 from chaosctl.applications.reference.rows import DIGEST_MARK, ENTRIES, LENGTH, without_items
 
 Trend = Literal["less", "more", "other"]
@@ -93,12 +93,12 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
     return [deviation for _rank, deviation in sorted(ranked, key=lambda pair: pair[0])]
 
 
-def wrong_values_at(path: str, rows: Mismatch, comparison: Comparison) -> WrongValues:
+def wrong_values_at(path: str, rows: Mismatch, comparison: DataComparison) -> WrongValues:
     """Return the deviation at one path of rows of one kind."""
     return WrongValues(rows, path, _trend_at(path, rows, comparison))
 
 
-def readable_paths(change: Change, comparison: Comparison) -> list[str]:
+def readable_paths(change: Change, comparison: DataComparison) -> list[str]:
     """Return the paths whose values mean something to a reader, unlike random IDs, digests and checksums."""
     kind = kind_of(change)
     paths = []
@@ -110,12 +110,12 @@ def readable_paths(change: Change, comparison: Comparison) -> list[str]:
     return paths
 
 
-def projected_at(path: str, rows: list[Change], comparison: Comparison) -> list[object]:
+def projected_at(path: str, rows: list[Change], comparison: DataComparison) -> list[object]:
     """Return what is compared at a path of each row, such as its value or its step."""
     return [comparison.project(row).get(path, ABSENT) for row in rows]
 
 
-def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison: Comparison) -> Sequence[Deviation]:
+def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison: DataComparison) -> Sequence[Deviation]:
     """Return the deviations in rows of one kind, of which the trial has `total`, or 0 if that is not known."""
     if len(rows.surplus) == len(rows.missing):
         return _in_cells(rows, comparison)
@@ -132,7 +132,7 @@ def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison:
 # The same number of rows, with other values.
 
 
-def _in_cells(rows: Mismatch, comparison: Comparison) -> Sequence[Deviation]:
+def _in_cells(rows: Mismatch, comparison: DataComparison) -> Sequence[Deviation]:
     paths = []
     for path in sorted({path for change in rows.changes for path in comparison.project(change)}):
         actual = projected_at(path, rows.surplus, comparison)
@@ -145,7 +145,7 @@ def _in_cells(rows: Mismatch, comparison: Comparison) -> Sequence[Deviation]:
     return [wrong_values_at(path, rows, comparison) for path in without_checksums or paths]
 
 
-def _trend_at(path: str, rows: Mismatch, comparison: Comparison) -> Trend:
+def _trend_at(path: str, rows: Mismatch, comparison: DataComparison) -> Trend:
     """Return "less" or "more" if a number or a time with a fixed step has moved too little or too far in all rows."""
     actual_steps = sorted(_fixed_step(row, path, comparison) for row in rows.surplus)
     expected_steps = sorted(_fixed_step(row, path, comparison) for row in rows.missing)
@@ -159,10 +159,10 @@ def _trend_at(path: str, rows: Mismatch, comparison: Comparison) -> Trend:
     return trends.pop() if len(trends) == 1 else "other"
 
 
-def _fixed_step(change: Change, path: str, comparison: Comparison) -> float:
+def _fixed_step(change: Change, path: str, comparison: DataComparison) -> float:
     """Return by how much a number or a time has moved if it is compared by its step, and otherwise 0."""
     projected = comparison.project(change).get(path)
-    if isinstance(projected, Step):
+    if isinstance(projected, Delta):
         return projected.size
     if path.endswith(LENGTH):
         return change.step_at(path)
@@ -175,7 +175,7 @@ def _fixed_step(change: Change, path: str, comparison: Comparison) -> float:
 # Another number of rows.
 
 
-def _moved_numbers(update: Change, comparison: Comparison) -> Iterator[str]:
+def _moved_numbers(update: Change, comparison: DataComparison) -> Iterator[str]:
     for path in readable_paths(update, comparison):
         if all(isinstance(value, float) for value in update.cells[path]):
             yield path

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
+from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant, SymptomKind
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.harm import Harm, harm_of
+from chaosctl.applications.oracle.rules.harm import DataHarm, harm_of
 from chaosctl.applications.oracle.rules.partial_work import Between, endings_around
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.comparison import tables_of
@@ -24,9 +24,9 @@ from chaosctl.applications.reference.comparison import tables_of
 class Diagnosis(NamedTuple):
     """All that is decided about one anomaly."""
 
-    anomaly: Anomaly
+    anomaly: BrokenInvariant
     kind: SymptomKind
-    harm: Harm | None
+    harm: DataHarm | None
     """None if this is not about the request's own data."""
     subjects: list[str]
     """The tables, stubs and effects that are wrong."""
@@ -52,14 +52,14 @@ class Diagnosis(NamedTuple):
         return not (self.doubt or self.is_question)
 
 
-def diagnose(anomaly: Anomaly, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
+def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
     if partial_work or anomaly.type is invariants.TOO_LITTLE:
         # Work that is half done shows both what is missing and what was left, so that its key names both.
         around = partial_work or [diff for diff in analysis.diffs if diff.ending is Ending.NOTHING]
         anomaly = anomaly._replace(other_endings=[*around, *anomaly.other_endings])
-    harm = Harm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
+    harm = DataHarm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
     # A refund in place of the goods and one beside them get two kinds, so that one key does not accept both.
     is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
     may_be_late = _may_be_late(anomaly)
@@ -80,25 +80,25 @@ def diagnose(anomaly: Anomaly, analysis: TrialAnalysis, choices: Sequence[list[s
 # Its kind.
 
 
-def _deviations(anomaly: Anomaly, analysis: TrialAnalysis) -> list[Deviation]:
+def _deviations(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[Deviation]:
     if anomaly.column:
         return [wrong_values_at(anomaly.column, anomaly.rows, analysis.comparison)]
     return deviations_of(anomaly.rows, anomaly.expected, analysis)
 
 
-def _as_partial_work(anomaly: Anomaly, analysis: TrialAnalysis) -> Between | None:
+def _as_partial_work(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Between | None:
     if anomaly.type in (invariants.TOO_MUCH, invariants.TOO_LITTLE):
         return endings_around(analysis)
     return None
 
 
-def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis) -> SymptomKind:
+def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnalysis) -> SymptomKind:
     """Return the kind as a cause names it, which also depends on how the requests were sent and answered."""
     if kind in ("lost", "doubled") and analysis.trial.race:
         return "race"
-    if kind == "lost" and harm is Harm.NOT_ATOMIC and any(analysis.has_failed):
+    if kind == "lost" and harm is DataHarm.NOT_ATOMIC and any(analysis.has_failed):
         return "half done"
-    if harm is Harm.DOUBLED:
+    if harm is DataHarm.DOUBLED:
         return "doubled"
     return kind
 
@@ -106,7 +106,7 @@ def _refined_kind(kind: SymptomKind, harm: Harm | None, analysis: TrialAnalysis)
 # How certain it is.
 
 
-def _may_be_late(anomaly: Anomaly) -> bool:
+def _may_be_late(anomaly: BrokenInvariant) -> bool:
     if anomaly.type is invariants.COUNT_OUT_OF_RANGE:
         return bool(anomaly.rows.missing)
     return anomaly.type.kind in ("lost", "not undone", "unfinished")
@@ -117,7 +117,7 @@ def _has_background_work(analysis: TrialAnalysis) -> bool:
     return analysis.request.is_async or may_poller_repair
 
 
-def _doubt_about_data(anomaly: Anomaly, deviations: list[Deviation], trial: Trial) -> str:
+def _doubt_about_data(anomaly: BrokenInvariant, deviations: list[Deviation], trial: Trial) -> str:
     """Return why the data that was read may not be final, or "" if it is."""
     if anomaly.type is invariants.WORK_STUCK:  # The restart is the proof, and the rows only illustrate it.
         return ""

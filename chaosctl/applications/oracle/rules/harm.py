@@ -6,7 +6,7 @@ This module only chooses the harm. That the data is wrong was decided in `invari
 
 from enum import StrEnum
 
-from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant
 from chaosctl.applications.oracle.rules.deviations import Deviation
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.invariants import (
@@ -18,10 +18,10 @@ from chaosctl.applications.oracle.rules.invariants import (
     UNFINISHED,
 )
 from chaosctl.applications.oracle.rules.partial_work import endings_around, is_left_by_failure
-from chaosctl.applications.reference.projections import Step
+from chaosctl.applications.reference.projections import Delta
 
 
-class Harm(StrEnum):
+class DataHarm(StrEnum):
     """What wrong data means for the client, with the words that begin the title."""
 
     LOST = "Acknowledged work is lost"
@@ -31,26 +31,26 @@ class Harm(StrEnum):
     OVERCOMPENSATED = "More was undone than had been done"
 
 
-def harm_of(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Harm | None:
+def harm_of(anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm | None:
     """Return the harm, or None if the anomaly is not about wrong data of the request itself."""
     if anomaly.type not in (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE, NO_REFERENCE, SAME_VALUE):
         return None
     if anomaly.type is NOT_UNDONE and reversed_columns(anomaly, analysis):
-        return Harm.OVERCOMPENSATED
+        return DataHarm.OVERCOMPENSATED
     answers = zip(analysis.trial.answers, analysis.has_failed, strict=True)
     failures = [has_failed or answer.is_refusal for answer, has_failed in answers]
     is_acknowledged = not all(failures) or analysis.ends_with_other_success
     if not is_acknowledged:
-        return Harm.NOT_ATOMIC if analysis.actual else None
+        return DataHarm.NOT_ATOMIC if analysis.actual else None
 
     if _is_of_failed_attempt(anomaly, deviations, analysis, has_failure=any(failures)):
-        return Harm.NOT_ATOMIC
+        return DataHarm.NOT_ATOMIC
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
-        return Harm.WRONG
+        return DataHarm.WRONG
     return _harm_to_acknowledged_work(anomaly, deviations, analysis)
 
 
-def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
+def reversed_columns(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> set[str]:
     """Return the numbers that have moved against the request's work, such as a balance that a purchase has raised."""
     usual = []
     for run in analysis.reference.runs_of([analysis.request.name]):
@@ -60,14 +60,14 @@ def reversed_columns(anomaly: Anomaly, analysis: TrialAnalysis) -> set[str]:
     for row in updates:
         for path in row.cells:
             steps = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
-            is_amount = isinstance(analysis.comparison.project(row).get(path), Step)
+            is_amount = isinstance(analysis.comparison.project(row).get(path), Delta)
             if is_amount and steps and all(step * row.step_at(path) < 0 for step in steps):
                 columns.add(f"{row.table}.{path}")
     return columns
 
 
 def _is_of_failed_attempt(
-    anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis, *, has_failure: bool
+    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis, *, has_failure: bool
 ) -> bool:
     """Return whether the wrong data comes from an attempt that failed, although another one was acknowledged."""
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
@@ -81,14 +81,16 @@ def _is_of_failed_attempt(
     return anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)
 
 
-def _harm_to_acknowledged_work(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> Harm:
+def _harm_to_acknowledged_work(
+    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
+) -> DataHarm:
     """Return LOST if the deviations show too little work, DOUBLED if they show too much, and otherwise WRONG."""
     fencing_tokens = {f"{table}.{path}" for table, path in analysis.warm_up.tokens}
     trends = {deviation.trend for deviation in deviations if deviation.column not in fencing_tokens}
     if "more" not in trends:
         is_lost = "less" in trends or any(analysis.unfinished_paths(row) for row in anomaly.rows.surplus)
-        return Harm.LOST if is_lost else Harm.WRONG
+        return DataHarm.LOST if is_lost else DataHarm.WRONG
     if analysis.trial.race == "together":
-        return Harm.WRONG  # If two different requests both get the last item, each has done its work only once.
+        return DataHarm.WRONG  # If two different requests both get the last item, each has done its work only once.
     is_doubled = trends == {"more"} or anomaly.type is TOO_MUCH
-    return Harm.DOUBLED if is_doubled else Harm.WRONG
+    return DataHarm.DOUBLED if is_doubled else DataHarm.WRONG

@@ -1,4 +1,4 @@
-"""What must hold after every trial? Each invariant is a function, which returns an `Anomaly` if it is violated.
+"""What must hold after every trial? Each invariant is a function, which returns a `BrokenInvariant` if it is violated.
 
 Above each invariant stand the sentences that a report prints for it, so a search for the words of a finding ends at the
 rule that decided it. Most findings come from `changes_match_an_ending`.
@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.rules.anomalies import Anomaly, AnomalyType
+from chaosctl.applications.oracle.rules.anomalies import AnomalyType, BrokenInvariant
 from chaosctl.applications.oracle.rules.endings import HELD, OTHER, Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.traits import lost_traits, unexpected_traits
 from chaosctl.applications.records.trials import Answer, Change, Moment, Trial
 from chaosctl.applications.reference.behavior import is_among, is_like
-from chaosctl.applications.reference.comparison import Comparison, Kind, Mismatch, by_kind, cells_at
+from chaosctl.applications.reference.comparison import DataComparison, Kind, Mismatch, by_kind, cells_at
 from chaosctl.services.requests.scenario_output import failed_assertion
 
 LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
@@ -21,10 +21,10 @@ LATE_ADVICE = "Shorten the application's timers, or set expect.deadline."
 RETRY_STATUSES = ("408", "409", "423", "425", "429")
 """These ask the client to try again: timeout, conflict, locked, too early, too many requests."""
 
-Invariant = Callable[[TrialAnalysis], Anomaly | None]
+Invariant = Callable[[TrialAnalysis], BrokenInvariant | None]
 
 
-def find_anomalies(groups: list[list[Invariant]], analysis: TrialAnalysis) -> Iterator[Anomaly]:
+def find_anomalies(groups: list[list[Invariant]], analysis: TrialAnalysis) -> Iterator[BrokenInvariant]:
     """Yield the first violation in each group of invariants, because later ones would show the same damage again."""
     for group in groups:
         for invariant in group:
@@ -76,18 +76,18 @@ NO_REFERENCE = AnomalyType("lost", "{sent}: it has no reference runs.")
 OF_OWN_WORK = (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE)
 
 
-def changes_match_an_ending(analysis: TrialAnalysis) -> Anomaly | None:
+def changes_match_an_ending(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """Atomicity and serializability: the changes are those of one correct ending (`endings.py`).
 
     A difference is `wrong` if no rule in `tolerances.py` explains it. After an abort, `Leftovers._grade` decides that.
     """
     closest = analysis.closest
     if closest is None:
-        return Anomaly(NO_REFERENCE, doubt="They are lost.")
+        return BrokenInvariant(NO_REFERENCE, doubt="They are lost.")
     return difference_from(closest, analysis) if closest.wrong.changes else None
 
 
-def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> Anomaly:
+def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> BrokenInvariant:
     """Return the anomaly that best describes how a trial has missed an ending."""
     is_too_much = _is_too_much(closest.wrong, analysis)
     if is_too_much or closest.abort:
@@ -101,8 +101,8 @@ def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> Anomaly:
     return _wrong_rows(TOO_MUCH if is_too_much else TOO_LITTLE, closest)
 
 
-def _wrong_rows(anomaly_type: AnomalyType, diff: EndingDiff) -> Anomaly:
-    return Anomaly(anomaly_type, rows=diff.wrong, ending=diff.ending, expected=diff.expected)
+def _wrong_rows(anomaly_type: AnomalyType, diff: EndingDiff) -> BrokenInvariant:
+    return BrokenInvariant(anomaly_type, rows=diff.wrong, ending=diff.ending, expected=diff.expected)
 
 
 def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
@@ -127,7 +127,7 @@ def _sources_of_effects(rows: list[Change], analysis: TrialAnalysis) -> list[str
     return [table for name, effect in analysis.warm_up.effects.items() if name in names for table in effect.tables]
 
 
-def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], comparison: Comparison) -> bool:
+def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], comparison: DataComparison) -> bool:
     """Return whether all that differs is numbers that moved too far in the expected direction, such as +2 for +1."""
     paths = set()
     for actual, expected in zip(actual_rows, expected_rows, strict=True):
@@ -145,7 +145,7 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
 DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: {gave_up}, and left {leftovers}.", "Is that a right way to give up?")
 
 
-def no_doubtful_abort(analysis: TrialAnalysis) -> Anomaly | None:
+def no_doubtful_abort(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """An abort leaves nothing that only the user can judge, which `find_abort` decides."""
     closest = analysis.closest
     if closest is None or closest.abort is None or not closest.doubtful.changes:
@@ -153,13 +153,15 @@ def no_doubtful_abort(analysis: TrialAnalysis) -> Anomaly | None:
     if closest.wrong.changes:
         return None  # No answer of the user could make this abort right.
     facts = {"leftovers": closest.abort.description}
-    return Anomaly(DOUBTFUL_ABORT, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected)
+    return BrokenInvariant(
+        DOUBTFUL_ABORT, facts=facts, rows=closest.doubtful, ending=closest.ending, expected=closest.expected
+    )
 
 
 REPEATS_PART = AnomalyType("repeats a part", "{sent}: the repeat added no row, but {difference}", is_weak=True)
 
 
-def repeat_is_whole(analysis: TrialAnalysis) -> Anomaly | None:
+def repeat_is_whole(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """A retry that succeeds and adds none of its rows again, as for a known receipt, updates nothing again either.
 
     Two requests in a row would have the same flaw, so their reference run cannot show it.
@@ -180,7 +182,7 @@ CLAIMS_WORK = AnomalyType(
 )
 
 
-def success_implies_work(analysis: TrialAnalysis) -> Anomaly | None:
+def success_implies_work(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """A request that has changed nothing gets neither another status of success, nor the answer for "done already"."""
     closest, request = analysis.closest, analysis.request
     has_done_nothing = closest is not None and closest.ending is Ending.NOTHING and not analysis.actual
@@ -191,7 +193,7 @@ def success_implies_work(analysis: TrialAnalysis) -> Anomaly | None:
     # If "done already" has the status of a success, as in GraphQL, it looks like any other error.
     says_done_already = analysis.trial.is_retried and last.status != request.status and is_like(last, answers_to_repeat)
     if says_done_already or analysis.ends_with_other_success:
-        return Anomaly(CLAIMS_WORK, ["answers"])
+        return BrokenInvariant(CLAIMS_WORK, ["answers"])
     return None
 
 
@@ -200,7 +202,7 @@ DENIES_WORK = AnomalyType(
 )
 
 
-def refusal_implies_no_work(analysis: TrialAnalysis) -> Anomaly | None:
+def refusal_implies_no_work(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """A request that is refused, unlike in its reference runs, has no effect, because its client will assume so."""
     trial, closest = analysis.trial, analysis.closest
     if closest is None or not analysis.actual:
@@ -216,7 +218,7 @@ def refusal_implies_no_work(analysis: TrialAnalysis) -> Anomaly | None:
         is_refused = any(refusals) and not any(answer.is_refusal for answer in serial_answers)
     else:
         is_refused = all(refusals) and all(analysis.has_failed)
-    return Anomaly(DENIES_WORK, ["answers"]) if is_refused else None
+    return BrokenInvariant(DENIES_WORK, ["answers"]) if is_refused else None
 
 
 COUNT_OUT_OF_RANGE = AnomalyType(
@@ -224,7 +226,7 @@ COUNT_OUT_OF_RANGE = AnomalyType(
 )
 
 
-def row_counts_within_range(analysis: TrialAnalysis) -> Anomaly | None:
+def row_counts_within_range(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """Where the number of new rows varies without a fault, it stays within the range of the reference runs."""
     if analysis.closest is None:
         return None
@@ -242,19 +244,19 @@ def row_counts_within_range(analysis: TrialAnalysis) -> Anomaly | None:
             continue
         nearest_rows = analysis.comparison.rows_by_run(kind)[counts.index(nearest_count)]
         facts = {"count": count, "fewest": fewest, "most": most}
-        return Anomaly(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows), name=table)
+        return BrokenInvariant(COUNT_OUT_OF_RANGE, facts=facts, rows=Mismatch(actual[kind], nearest_rows), name=table)
     return None
 
 
 OTHER_TRAIT = AnomalyType("other trait", "{sent}: among the rows with {trait}, {difference}", is_weak=True)
 
 
-def traits_match(analysis: TrialAnalysis) -> Anomaly | None:
+def traits_match(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """The changes hit the expected rows, and keep the order in arrays and the times in texts (`traits.py`)."""
     if analysis.closest is None:
         return None
     for description, rows, name in (*lost_traits(analysis), *unexpected_traits(analysis)):
-        return Anomaly(OTHER_TRAIT, facts={"trait": description}, rows=rows, expected=rows.missing, name=name)
+        return BrokenInvariant(OTHER_TRAIT, facts={"trait": description}, rows=rows, expected=rows.missing, name=name)
     return None
 
 
@@ -263,7 +265,7 @@ def traits_match(analysis: TrialAnalysis) -> Anomaly | None:
 SAME_VALUE = AnomalyType("race", "{sent}: both got the same value. {difference}")
 
 
-def generated_values_unique(analysis: TrialAnalysis) -> Anomaly | None:
+def generated_values_unique(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """A value that is new for each request, such as the number of an invoice, is so in a race too."""
     closest = analysis.closest
     if closest is None or closest.ending is not Ending.SERIAL:
@@ -275,11 +277,11 @@ def generated_values_unique(analysis: TrialAnalysis) -> Anomaly | None:
             continue
         has_more_repeats = _count_repeats(path, actual) > _count_repeats(path, expected)
         if has_more_repeats and _is_generated(kind, path, analysis.comparison):
-            return Anomaly(SAME_VALUE, column=path, rows=Mismatch(actual, expected), ending=Ending.SERIAL)
+            return BrokenInvariant(SAME_VALUE, column=path, rows=Mismatch(actual, expected), ending=Ending.SERIAL)
     return None
 
 
-def _is_generated(kind: Kind, path: str, comparison: Comparison) -> bool:
+def _is_generated(kind: Kind, path: str, comparison: DataComparison) -> bool:
     """Return whether a value varies, and no two reference runs have the same."""
     values: list[object] = []
     for rows in comparison.rows_by_run(kind):
@@ -299,20 +301,20 @@ def _values_without_times(path: str, rows: Iterable[Change]) -> list[object]:
 DEADLOCK = AnomalyType("deadlock", "{sent}: the database found a deadlock, and a client got the error.")
 
 
-def no_deadlock_reaches_client(analysis: TrialAnalysis) -> Anomaly | None:
+def no_deadlock_reaches_client(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """After a deadlock, the application retries, or refuses the request as in any other conflict."""
     if not analysis.trial.observation.has_deadlock:
         return None
     for answer, has_failed in zip(analysis.trial.answers, analysis.has_failed, strict=True):
         if has_failed and not answer.is_refusal:
-            return Anomaly(DEADLOCK)
+            return BrokenInvariant(DEADLOCK)
     return None
 
 
 WRONGLY_REFUSED = AnomalyType("refused", "{sent}: the answers were {statuses}. One after the other, they are {serial}.")
 
 
-def no_valid_request_refused(analysis: TrialAnalysis) -> Anomaly | None:
+def no_valid_request_refused(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """If a race refuses a request for good, as with status 400, some serial order refuses it too."""
     refused = []
     for position, answer in enumerate(analysis.trial.answers):
@@ -324,7 +326,7 @@ def no_valid_request_refused(analysis: TrialAnalysis) -> Anomaly | None:
     for answers in analysis.serial_outcomes:
         if all(answers[position].is_refusal or answers[position].is_error for position in refused):
             return None
-    return Anomaly(
+    return BrokenInvariant(
         WRONGLY_REFUSED,
         ["answers"],
         facts={"serial": " and ".join(answer.status for answer in analysis.runs_held_first[0].answers)},
@@ -338,7 +340,7 @@ BOTH_WON_ALIKE = AnomalyType(
 )
 
 
-def at_most_one_winner(analysis: TrialAnalysis) -> Anomaly | None:
+def at_most_one_winner(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """Two requests do not both succeed if each serial order turns the second one down."""
     held, other = analysis.trial.answers
     if held.is_refusal or other.is_refusal or not analysis.knows_both_orders:
@@ -354,7 +356,7 @@ def at_most_one_winner(analysis: TrialAnalysis) -> Anomaly | None:
         return None
     is_same_answer = analysis.trial.race == "twice" and held.digest == other.digest
     anomaly_type = BOTH_WON_ALIKE if is_same_answer else BOTH_WON
-    return Anomaly(anomaly_type, ["answers"], facts={"status": other_if_second.status})
+    return BrokenInvariant(anomaly_type, ["answers"], facts={"status": other_if_second.status})
 
 
 def _is_turned_down(if_second: Answer, if_first: Sequence[Answer]) -> bool:
@@ -370,7 +372,7 @@ SAME_ANSWER = AnomalyType(
 )
 
 
-def answers_unique(analysis: TrialAnalysis) -> Anomaly | None:
+def answers_unique(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """If no two users get the same answer in the reference runs, neither do those of a race."""
     if analysis.trial.race != "two-users" or not analysis.runs_held_first:
         return None
@@ -381,7 +383,7 @@ def answers_unique(analysis: TrialAnalysis) -> Anomaly | None:
     answers = [answer for run in runs for answer in run.answers]
     digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (held.status, held.shape)}
     are_always_different = len(digests) == len(answers)
-    return Anomaly(SAME_ANSWER, ["answers"]) if are_always_different else None
+    return BrokenInvariant(SAME_ANSWER, ["answers"]) if are_always_different else None
 
 
 OTHER_ANSWER = AnomalyType(
@@ -391,7 +393,7 @@ OTHER_ANSWER = AnomalyType(
 )
 
 
-def answers_serializable(analysis: TrialAnalysis) -> Anomaly | None:
+def answers_serializable(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """Some serial order gives each answer that looks like a success. Any other may be a refusal with status 200."""
     if not analysis.knows_both_orders:
         return None
@@ -402,7 +404,7 @@ def answers_serializable(analysis: TrialAnalysis) -> Anomaly | None:
             continue
         looks_like_success = not (answer.is_error or answer.is_refusal)
         if looks_like_success and analysis.has_failed[position] and not analysis.has_lost_lock(position):
-            return Anomaly(OTHER_ANSWER, ["answers"])
+            return BrokenInvariant(OTHER_ANSWER, ["answers"])
     return None
 
 
@@ -412,13 +414,13 @@ OTHERS_HARMED = AnomalyType("harms others", "{sent}: the data of earlier request
 OTHERS_CHANGED = AnomalyType("touches others", OTHERS_HARMED.title, is_weak=True)
 
 
-def no_collateral_writes(analysis: TrialAnalysis) -> Anomaly | None:
-    """Rows of earlier requests change only as they do without a fault. `Scope.of_others` finds those that do not."""
+def no_collateral_writes(analysis: TrialAnalysis) -> BrokenInvariant | None:
+    """Rows of earlier requests change only as without a fault. `RequestScope.of_others` finds the exceptions."""
     rows = analysis.scope.of_others(analysis.trial.changes)
     if not rows:
         return None
     may_be_harmless = all(_may_be_maintenance(row, analysis) for row in rows)
-    return Anomaly(OTHERS_CHANGED if may_be_harmless else OTHERS_HARMED, rows=Mismatch(rows, []))
+    return BrokenInvariant(OTHERS_CHANGED if may_be_harmless else OTHERS_HARMED, rows=Mismatch(rows, []))
 
 
 def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
@@ -438,12 +440,12 @@ def _may_be_maintenance(row: Change, analysis: TrialAnalysis) -> bool:
 LATER_WRONG = AnomalyType("stays wrong", "After a fault in {request}, later requests differ: {difference}")
 
 
-def later_requests_unaffected(analysis: TrialAnalysis) -> Anomaly | None:
+def later_requests_unaffected(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """After the fault, new requests do what they did before it."""
     diff = analysis.later_diff
     if diff is None or diff.is_match:
         return None
-    return Anomaly(LATER_WRONG, rows=diff.wrong, expected=diff.expected)
+    return BrokenInvariant(LATER_WRONG, rows=diff.wrong, expected=diff.expected)
 
 
 # Liveness, and the user's own assertions. The runner measures these, in the module that each docstring names.
@@ -453,13 +455,13 @@ NO_TIMEOUT = AnomalyType(
 )
 
 
-def calls_time_out(analysis: TrialAnalysis) -> Anomaly | None:
+def calls_time_out(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """No program waits for ever for the answer of a stub (`execution/holds.py`)."""
     trial = analysis.trial
     if not trial.hold.hung_s:
         return None
     stub, program = (name or "a service" for name in trial.fault.link)
-    return Anomaly(NO_TIMEOUT, [stub], facts={"program": program, "seconds": trial.hold.hung_s})
+    return BrokenInvariant(NO_TIMEOUT, [stub], facts={"program": program, "seconds": trial.hold.hung_s})
 
 
 IN_DOUBT = AnomalyType(
@@ -467,7 +469,7 @@ IN_DOUBT = AnomalyType(
 )
 
 
-def no_transaction_in_doubt(analysis: TrialAnalysis) -> Anomaly | None:
+def no_transaction_in_doubt(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """Each prepared branch of a two-phase commit is committed or rolled back (`execution/branches.py`)."""
     in_doubt = analysis.trial.in_doubt
     if in_doubt is None:
@@ -477,7 +479,9 @@ def no_transaction_in_doubt(analysis: TrialAnalysis) -> Anomaly | None:
         "If the application's recovery takes longer, shorten its timers, or raise expect.deadline.",
     ]
     doubt = "" if in_doubt.is_proven else "chaosctl waited only briefly, because no recovery came in an earlier trial."
-    return Anomaly(IN_DOUBT, in_doubt.servers, facts={"seconds": in_doubt.waited_s}, details=details, doubt=doubt)
+    return BrokenInvariant(
+        IN_DOUBT, in_doubt.servers, facts={"seconds": in_doubt.waited_s}, details=details, doubt=doubt
+    )
 
 
 STUCK = AnomalyType("stuck", "After a fault in {request}, the application {outage}.")
@@ -485,14 +489,14 @@ WORK_STUCK = AnomalyType("stuck", "{sent}: {difference} That work was stuck unti
 STUCK_BEFORE = AnomalyType("stuck", "The application {outage}, after an earlier trial.")
 
 
-def application_recovers(analysis: TrialAnalysis) -> Anomaly | None:
+def application_recovers(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """After the fault, the application serves new requests (`execution/probes.py` and `late_work.py`)."""
     outage = analysis.trial.outage
     if outage is None:
         return None
     facts = {"outage": "was stuck until restarted" if outage.did_restart_help else "did not recover"}
     if analysis.trial.not_injected_reason:
-        return Anomaly(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
+        return BrokenInvariant(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
     doubt = "" if outage.is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}"
     if outage.changes is not None:
         observation = replace(analysis.trial.observation, changes=outage.changes)
@@ -500,17 +504,17 @@ def application_recovers(analysis: TrialAnalysis) -> Anomaly | None:
         if before and not before.is_match:
             details = [outage.what, "Either a worker had stopped working, or only its start takes up abandoned work."]
             return _wrong_rows(WORK_STUCK, before)._replace(rows=before.mismatch, details=details, doubt=doubt)
-    return Anomaly(STUCK, facts=facts, details=[outage.what], doubt=doubt)
+    return BrokenInvariant(STUCK, facts=facts, details=[outage.what], doubt=doubt)
 
 
 SCENARIO_FAILS = AnomalyType("scenario fails", "The scenario fails: {assertion}")
 
 
-def scenario_passes(analysis: TrialAnalysis) -> Anomaly | None:
+def scenario_passes(analysis: TrialAnalysis) -> BrokenInvariant | None:
     """The assertions of the user's scenario hold (`execution/scenario_check.py`)."""
     output = analysis.trial.scenario.failure_output
     if output is None:
         return None
     pending = analysis.trial.waiting.pending
     doubt = f"It may have looked too early: {pending}. {LATE_ADVICE}" if pending else ""
-    return Anomaly(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output, doubt=doubt)
+    return BrokenInvariant(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output, doubt=doubt)

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import is_among
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, by_kind, kinds_of, tables_of
-from chaosctl.applications.reference.projections import Step
+from chaosctl.applications.reference.comparison import DataComparison, Mismatch, by_kind, kinds_of, tables_of
+from chaosctl.applications.reference.projections import Delta
 
 
 class Between(NamedTuple):
@@ -151,7 +151,7 @@ def _may_worker_finish(first_attempt: TrialAnalysis) -> bool:
     return True
 
 
-def _is_between(low: list[Change], actual: list[Change], high: list[Change], comparison: Comparison) -> bool:
+def _is_between(low: list[Change], actual: list[Change], high: list[Change], comparison: DataComparison) -> bool:
     """Return whether rows of one kind lie between two endings, by their number and by the values at each path."""
     if not len(low) <= len(actual) <= len(high):
         return False
@@ -173,7 +173,7 @@ def _are_values_between(low: Counter[object], actual: Counter[object], high: Cou
     return missing.total() <= replacements
 
 
-def _values_by_path(rows: list[Change], comparison: Comparison) -> defaultdict[str, Counter[object]]:
+def _values_by_path(rows: list[Change], comparison: DataComparison) -> defaultdict[str, Counter[object]]:
     values: defaultdict[str, Counter[object]] = defaultdict(Counter)
     for row in rows:
         for path, value in comparison.project(row).items():
@@ -185,7 +185,7 @@ def _total_amount(projected_values: Iterable[object]) -> float:
     """Return the sum of all numbers and steps, without their signs."""
     total = 0.0
     for value in projected_values:
-        number = value.size if isinstance(value, Step) else value
+        number = value.size if isinstance(value, Delta) else value
         if isinstance(number, float):
             total += abs(number)
     return round(total, 6)

@@ -15,7 +15,7 @@ from functools import partial
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import Anomaly
+from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant
 from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
 from chaosctl.applications.reference.behavior import tables_among
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
@@ -25,7 +25,7 @@ from chaosctl.applications.reference.names import differing_names, is_inside, ou
 class Review(NamedTuple):
     """A difference in undeclared data."""
 
-    anomaly: Anomaly
+    anomaly: BrokenInvariant
     choices: list[list[str]]
     """Its possible explanations, the narrowest first, each as names for `expect.ignore`.
 
@@ -33,7 +33,7 @@ class Review(NamedTuple):
     """
 
 
-def find_review(anomaly: Anomaly, analysis: TrialAnalysis) -> Review | None:
+def find_review(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Review | None:
     """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
     if anomaly.type in invariants.OF_OWN_WORK:
         return _review_of_own_work(analysis)

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from chaosctl.applications.records.trials import Change, Trial, WarmUp
-from chaosctl.applications.reference.behavior import Scope, is_among
+from chaosctl.applications.reference.behavior import RequestScope, is_among
 from chaosctl.applications.reference.comparison import (
-    Comparison,
+    DataComparison,
     Mismatch,
     by_kind,
     kind_of,
@@ -31,8 +31,8 @@ class Tolerances:
     trial: Trial
     expected: list[Change]
     warm_up: WarmUp
-    scope: Scope
-    comparison: Comparison
+    scope: RequestScope
+    comparison: DataComparison
 
     def without_tolerated(self, mismatch: Mismatch) -> tuple[Mismatch, list[str]]:
         """Return the differences that are not tolerated, and the report's remarks on those that are."""

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.behavior import ReferenceBehavior
-from chaosctl.applications.reference.comparison import Comparison, Mismatch, kind_of
+from chaosctl.applications.reference.comparison import DataComparison, Mismatch, kind_of
 from chaosctl.applications.reference.names import name_of
 from chaosctl.applications.reference.rows import Trait
 
@@ -92,7 +92,7 @@ def _is_unexpected(row: Change, name: str, reference: ReferenceBehavior) -> bool
     return bool(known_values) and row.traits[name] not in known_values
 
 
-def _count_traits(rows: list[Change], comparison: Comparison) -> Counter[tuple[object, str, str | None]]:
+def _count_traits(rows: list[Change], comparison: DataComparison) -> Counter[tuple[object, str, str | None]]:
     """Return how often each trait occurs, by the signature of its change, its name and its value."""
     counts: Counter[tuple[object, str, str | None]] = Counter()
     for row in rows:

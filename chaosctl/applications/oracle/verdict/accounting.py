@@ -15,8 +15,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.applications.records.trials import CLIENTS, TIME, Change, KnownRequest, ReferenceRun, Trial, UsualMessage
-from chaosctl.applications.reference.behavior import LeftOut, ReferenceBehavior, Scope, is_among
-from chaosctl.applications.reference.comparison import Comparison, by_kind, tables_of
+from chaosctl.applications.reference.behavior import LeftOut, ReferenceBehavior, RequestScope, is_among
+from chaosctl.applications.reference.comparison import DataComparison, by_kind, tables_of
 from chaosctl.applications.reference.rows import Trait
 from chaosctl.experiment.suggestions import join_names
 
@@ -150,7 +150,7 @@ class WriteCoverage:
                 "A trigger, a procedure or a poll may do that."
             )
 
-    def _add_left_out(self, scope: Scope, changes: list[Change]) -> None:
+    def _add_left_out(self, scope: RequestScope, changes: list[Change]) -> None:
         for change in changes:
             if reason := scope.why_left_out(change):
                 self._not_compared[reason.value].add(change.table)
@@ -186,7 +186,7 @@ class WriteCoverage:
                 stubs |= reference.doubled_stubs(run)
             self.gaps += [VARYING_CALLS.format(request=requests[0], stub=stub) for stub in sorted(stubs)]
 
-    def _add_variation(self, request: str, comparison: Comparison) -> None:
+    def _add_variation(self, request: str, comparison: DataComparison) -> None:
         for store, table, _verb in sorted(comparison.varying_counts):
             self._not_compared["Tables whose number of changes varies"].add(table)
             if store in ("call", "mail"):

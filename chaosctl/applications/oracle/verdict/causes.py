@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from chaosctl.applications.experiment.trials import FailoverTrial, HalfOpenTrial, TrialTable
 from chaosctl.applications.oracle.judge import Judgement
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
-from chaosctl.applications.oracle.rules.harm import Harm
+from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.wording.remedies import remedy_for
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import Trial, WarmUp, route_of
@@ -331,7 +331,7 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
     """Return a key that sorts proven before doubtful, then the worse harm first, and then the wider damage."""
     symptom = suspect.symptom
     worst_first = get_args(SymptomKind)
-    kind_by_harm = "half done" if symptom.harm is Harm.NOT_ATOMIC else symptom.kind
+    kind_by_harm = "half done" if symptom.harm is DataHarm.NOT_ATOMIC else symptom.kind
     return (
         bool(symptom.doubt),
         worst_first.index(kind_by_harm),

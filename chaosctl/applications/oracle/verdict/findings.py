@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.judge import JudgedRun, Judgement
+from chaosctl.applications.oracle.judge import JudgedInstance, Judgement
 from chaosctl.applications.oracle.verdict.causes import (
     Cause,
     ReviewGroup,
@@ -40,7 +40,7 @@ _Repeated = Mapping[str, Suspect | None]
 
 
 def findings_of(
-    search: Search, judged: Sequence[JudgedRun], expect: ApplicationExpect
+    search: Search, judged: Sequence[JudgedInstance], expect: ApplicationExpect
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
     in_plan, in_repetitions = _suspects(search, judged, expect.accept)
@@ -102,7 +102,7 @@ def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
     return finding.verdict != "fail", bool(finding.question), not finding.ignore
 
 
-def _counted(search: Search, judged: Sequence[JudgedRun]) -> Iterator[tuple[int, int, Judgement]]:
+def _counted(search: Search, judged: Sequence[JudgedInstance]) -> Iterator[tuple[int, int, Judgement]]:
     """Yield each trial that counts, after the number of its run and its position there."""
     for number, (run, (_reference, judgements)) in enumerate(zip(search.runs, judged, strict=True)):
         for position, judgement in enumerate(judgements):
@@ -112,12 +112,12 @@ def _counted(search: Search, judged: Sequence[JudgedRun]) -> Iterator[tuple[int,
                 yield number, position, judgement
 
 
-def _repeated_trials(search: Search, judged: Sequence[JudgedRun]) -> list[str]:
+def _repeated_trials(search: Search, judged: Sequence[JudgedInstance]) -> list[str]:
     return [each.trial.name for number, _position, each in _counted(search, judged) if search.runs[number].repeats]
 
 
 def _suspects(
-    search: Search, judged: Sequence[JudgedRun], accept: Collection[str]
+    search: Search, judged: Sequence[JudgedInstance], accept: Collection[str]
 ) -> tuple[list[Suspect], list[Suspect]]:
     """Return the suspects of the plan, and those of the repetitions. A trial with only accepted symptoms is one too."""
     in_plan: list[Suspect] = []

@@ -24,8 +24,8 @@ from chaosctl.applications.oracle.rules.deviations import (
     readable_paths,
 )
 from chaosctl.applications.records.trials import TIME, Change, Moment
-from chaosctl.applications.reference.comparison import Comparison
-from chaosctl.applications.reference.projections import Step, step_s
+from chaosctl.applications.reference.comparison import DataComparison
+from chaosctl.applications.reference.projections import Delta, step_s
 from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ROW_REFERENCE, TOLERANCE_S, WORD
 from chaosctl.support.text import plural, shorten
 
@@ -37,7 +37,7 @@ _VERBS = {"new": ("gained", "gains"), "changed": ("changed in", "changes in"), "
 """In the past tense for the trial, and in the present tense for the reference run."""
 
 
-class Difference(msgspec.Struct, frozen=True):
+class DifferenceLine(msgspec.Struct, frozen=True):
     """One line of that table."""
 
     table: str
@@ -49,23 +49,23 @@ class Difference(msgspec.Struct, frozen=True):
     """With `{}` for the ending that was compared, such as "Without a fault"."""
     trend: Trend
 
-    def staying(self) -> "Difference":
+    def staying(self) -> "DifferenceLine":
         """Return this line for a status that should have been replaced by a later one."""
         sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
         return msgspec.structs.replace(self, sentence=sentence)
 
-    def against(self, ending: str) -> "Difference":
+    def against(self, ending: str) -> "DifferenceLine":
         """Return this line for a table whose heading names another ending."""
         sentence = _escaped(self.sentence.format(ending))
         return msgspec.structs.replace(self, expected=f"{self.expected} ({ending.lower()})", sentence=sentence)
 
 
-def differences_of(deviations: Sequence[Deviation], comparison: Comparison) -> list[Difference]:
+def differences_of(deviations: Sequence[Deviation], comparison: DataComparison) -> list[DifferenceLine]:
     """Return one line for each deviation."""
     return [_line(deviation, comparison) for deviation in deviations]
 
 
-def _line(deviation: Deviation, comparison: Comparison) -> Difference:
+def _line(deviation: Deviation, comparison: DataComparison) -> DifferenceLine:
     match deviation:
         case WrongValues():
             return _wrong_values(deviation, comparison)
@@ -83,12 +83,12 @@ def _line(deviation: Deviation, comparison: Comparison) -> Difference:
 # The same number of rows, with other values.
 
 
-def _swapped_values(deviation: SwappedValues, comparison: Comparison) -> Difference:
+def _swapped_values(deviation: SwappedValues, comparison: DataComparison) -> DifferenceLine:
     table, rows = deviation.table, deviation.rows
     actual, expected = _contrasted(
         _common_cells(rows.surplus[:1], comparison), _common_cells(rows.missing[:1], comparison)
     )
-    return Difference(
+    return DifferenceLine(
         table=table,
         name=f"{table}, one of the rows",
         actual=actual,
@@ -98,7 +98,7 @@ def _swapped_values(deviation: SwappedValues, comparison: Comparison) -> Differe
     )
 
 
-def _wrong_values(deviation: WrongValues, comparison: Comparison) -> Difference:
+def _wrong_values(deviation: WrongValues, comparison: DataComparison) -> DifferenceLine:
     rows, path, name = deviation.rows, deviation.path, deviation.column
     actual, expected = _contrasted(_column_values(path, rows.surplus), _column_values(path, rows.missing))
     actual_steps, expected_steps = _steps_at(path, rows.surplus, comparison), _steps_at(path, rows.missing, comparison)
@@ -110,34 +110,34 @@ def _wrong_values(deviation: WrongValues, comparison: Comparison) -> Difference:
         did = "did not change" if actual == "unchanged" else f"is {_escaped(actual)}"
         does = f"is {_escaped(expected)}"
     sentence = f"{_escaped(name)} {did}. {{}}, it {does}."
-    return Difference(deviation.table, name, actual, expected, sentence, deviation.trend)
+    return DifferenceLine(deviation.table, name, actual, expected, sentence, deviation.trend)
 
 
-def _steps_at(path: str, rows: list[Change], comparison: Comparison) -> list[Step]:
-    return [value for value in projected_at(path, rows, comparison) if isinstance(value, Step)]
+def _steps_at(path: str, rows: list[Change], comparison: DataComparison) -> list[Delta]:
+    return [value for value in projected_at(path, rows, comparison) if isinstance(value, Delta)]
 
 
 # Another number of rows.
 
 
-def _missing_update(deviation: MissingUpdate, comparison: Comparison) -> Difference:
+def _missing_update(deviation: MissingUpdate, comparison: DataComparison) -> DifferenceLine:
     rows, path, name = deviation.rows, deviation.path, deviation.column
     expected = _short(", ".join(_column_values(path, rows.missing)))
     steps = _steps_at(path, rows.missing, comparison)
     does = _steps_text(steps, "rises by", "falls by") if steps else f"is {_escaped(expected)}"
     sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
-    return Difference(deviation.table, name, "unchanged", expected, sentence, deviation.trend)
+    return DifferenceLine(deviation.table, name, "unchanged", expected, sentence, deviation.trend)
 
 
-def _extra_update(deviation: ExtraUpdate) -> Difference:
+def _extra_update(deviation: ExtraUpdate) -> DifferenceLine:
     update, path, name = deviation.rows.surplus[0], deviation.path, deviation.column
     step = update.step_at(path)
     did = f"ends {abs(step):.12g} {'above' if step > 0 else 'below'} its old value"
     sentence = f"{_escaped(name)} {did}. {{}}, it does not change."
-    return Difference(deviation.table, name, cell_text(update, path), "unchanged", sentence, deviation.trend)
+    return DifferenceLine(deviation.table, name, cell_text(update, path), "unchanged", sentence, deviation.trend)
 
 
-def _wrong_count(deviation: WrongCount, comparison: Comparison) -> Difference:
+def _wrong_count(deviation: WrongCount, comparison: DataComparison) -> DifferenceLine:
     """Return a line such as "orders gained 2 rows. Without a fault, it gains 1 row"."""
     rows, actual_count, expected_count = deviation.rows, deviation.actual_count, deviation.expected_count
     example = rows.changes[0]
@@ -155,7 +155,7 @@ def _wrong_count(deviation: WrongCount, comparison: Comparison) -> Difference:
             actual += f", not counting {deviation.allowed_count} more"
         sentence = f"{_escaped(example.table)} {did} {actual}. {{}}, it {does} {_number_text(expected_count, noun)}."
     surplus, missing = _contrasted(_common_cells(rows.surplus, comparison), _common_cells(rows.missing, comparison))
-    return Difference(
+    return DifferenceLine(
         table=example.table,
         name=name,
         actual=_count_text(actual_count, len(rows.surplus), surplus),
@@ -205,7 +205,7 @@ def _column_values(path: str, rows: list[Change]) -> list[str]:
     return sorted(cell_text(row, path) for row in rows)
 
 
-def _common_cells(rows: list[Change], comparison: Comparison) -> list[str]:
+def _common_cells(rows: list[Change], comparison: DataComparison) -> list[str]:
     """Return the readable cells on which all these rows agree."""
     if not rows:
         return []
@@ -218,7 +218,7 @@ def _common_cells(rows: list[Change], comparison: Comparison) -> list[str]:
     return cells
 
 
-def _steps_text(steps: list[Step], up: str, down: str) -> str:
+def _steps_text(steps: list[Delta], up: str, down: str) -> str:
     texts = [f"{down if step.size < 0 else up} {abs(step.size):.12g}" for step in sorted(steps)]
     return _short(" and ".join(texts))
 

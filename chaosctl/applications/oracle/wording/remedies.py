@@ -6,7 +6,7 @@ A question to the user gets none either, because it may be no bug.
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
-from chaosctl.applications.oracle.rules.harm import Harm
+from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
 from chaosctl.applications.reference.behavior import is_among
@@ -54,7 +54,7 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
         return _DURABLE
     if symptom.kind == "stuck" and trial.waiting.outage:
         return ""  # A worker that has lost its connection looks like one that has abandoned a single job.
-    if symptom.harm is Harm.OVERCOMPENSATED:
+    if symptom.harm is DataHarm.OVERCOMPENSATED:
         return _UNDO_ONCE
     return _for_hold(symptom, trial) or _BY_KIND.get(symptom.kind) or _for_harm(symptom, trial, warm_up)
 
@@ -104,16 +104,16 @@ def _footprint_of(trial: Trial, warm_up: WarmUp) -> _Footprint:
 def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
     """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
     footprint = _footprint_of(trial, warm_up)
-    lacks_transaction = symptom.harm is Harm.NOT_ATOMIC and footprint.has_separate_commits
+    lacks_transaction = symptom.harm is DataHarm.NOT_ATOMIC and footprint.has_separate_commits
     if trial.race and not lacks_transaction:
         return _for_race(symptom, footprint.messages)
-    if symptom.harm is Harm.DOUBLED:
+    if symptom.harm is DataHarm.DOUBLED:
         are_only_calls_doubled = all(warm_up.role_of(name) == "stub" for name in symptom.subjects)
         return _ONE_CALL if are_only_calls_doubled else _IDEMPOTENCY_KEY
 
     # A value that is merely wrong, or a failed assertion, may as well come from a fallback or a job that ran again.
-    was_interrupted = symptom.harm is Harm.WRONG and footprint.has_separate_commits and trial.answers[0].is_error
-    if symptom.harm in (Harm.LOST, Harm.NOT_ATOMIC) or was_interrupted:
+    was_interrupted = symptom.harm is DataHarm.WRONG and footprint.has_separate_commits and trial.answers[0].is_error
+    if symptom.harm in (DataHarm.LOST, DataHarm.NOT_ATOMIC) or was_interrupted:
         return _for_missing_work(symptom, footprint, warm_up.request(trial.requests[0]))
     return ""
 

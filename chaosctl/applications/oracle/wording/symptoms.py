@@ -16,13 +16,13 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import Anomaly, SymptomKind
+from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant, SymptomKind
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of
 from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
-from chaosctl.applications.oracle.rules.harm import Harm, reversed_columns
+from chaosctl.applications.oracle.rules.harm import DataHarm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
-from chaosctl.applications.oracle.wording.differences import Difference, cell_text, differences_of, names_text
+from chaosctl.applications.oracle.wording.differences import DifferenceLine, cell_text, differences_of, names_text
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
@@ -40,12 +40,12 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     title: str
     title_parts: list[str] = []
     """The title before and after its sentence about the first of the `differences`. Empty if it has none."""
-    harm: Harm | None = None
+    harm: DataHarm | None = None
     """None if this is not about the request's own data."""
     details: list[str] = []
     subjects: list[str] = []
     """The tables, stubs and effects that are wrong."""
-    differences: list[Difference] = []
+    differences: list[DifferenceLine] = []
     compared_with: str = ""
     """The ending in `differences`, such as "Without a fault"."""
     leftovers: str = ""
@@ -137,13 +137,15 @@ class _Title(NamedTuple):
     closing: str = ""
 
 
-def _title_of(anomaly: Anomaly, facts: dict[str, object], analysis: TrialAnalysis) -> _Title:
+def _title_of(anomaly: BrokenInvariant, facts: dict[str, object], analysis: TrialAnalysis) -> _Title:
     templates = anomaly.type.title.partition("{difference}")
     opening, difference, closing = (template.format_map(facts) for template in templates)
     return _Title(opening, difference, closing + _missing_work_text(anomaly, analysis))
 
 
-def _facts(anomaly: Anomaly, differences: list[Difference], subjects: list[str], trial: Trial) -> dict[str, object]:
+def _facts(
+    anomaly: BrokenInvariant, differences: list[DifferenceLine], subjects: list[str], trial: Trial
+) -> dict[str, object]:
     """Return the values for the placeholders in the sentences of an `AnomalyType`."""
     return {
         "request": trial.requests[0],
@@ -177,20 +179,20 @@ def _how_sent(trial: Trial) -> str:
     return f"{trial.requests[0]}, {how}"
 
 
-def _how_aborted(anomaly: Anomaly, trial: Trial) -> str:
+def _how_aborted(anomaly: BrokenInvariant, trial: Trial) -> str:
     """Return the words for an abort. If a client got a success, only the rows suggest one."""
     if all(answer.is_error or answer.is_refusal for answer in trial.answers):
         return "it gave up"
     return "one attempt looks aborted" if anomaly.ending is Ending.ONE_UNDONE else "its work looks aborted"
 
 
-def _wrong_tables_text(differences: list[Difference]) -> str:
+def _wrong_tables_text(differences: list[DifferenceLine]) -> str:
     """Return " (orders, stock)" if several tables are wrong, because only the reader knows which matters most."""
     tables = list(dict.fromkeys(difference.table for difference in differences))
     return f" ({names_text(tables)})" if len(tables) > 1 else ""
 
 
-def _missing_work_text(anomaly: Anomaly, analysis: TrialAnalysis) -> str:
+def _missing_work_text(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> str:
     """Return what an abort lacks if the client got a success, because that client counts on the whole work."""
     is_refused = any(answer.is_refusal for answer in analysis.trial.answers)
     if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
@@ -227,7 +229,9 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
 # What follows the title.
 
 
-def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> list[Difference]:
+def _differences(
+    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
+) -> list[DifferenceLine]:
     """Return the lines of the table, in the order that suits the title."""
     differences = differences_of(deviations, analysis.comparison)
     if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
@@ -245,7 +249,7 @@ def _differences(anomaly: Anomaly, deviations: list[Deviation], analysis: TrialA
     return differences
 
 
-def _details(anomaly: Anomaly, analysis: TrialAnalysis) -> list[str]:
+def _details(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[str]:
     if anomaly.type is invariants.SCENARIO_FAILS:
         return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
     if anomaly.ending is Ending.TWICE:
@@ -265,5 +269,5 @@ def _first_differences(diffs: Iterable[EndingDiff], analysis: TrialAnalysis) -> 
     return sentences
 
 
-def _differences_from(diff: EndingDiff, analysis: TrialAnalysis) -> list[Difference]:
+def _differences_from(diff: EndingDiff, analysis: TrialAnalysis) -> list[DifferenceLine]:
     return differences_of(deviations_of(diff.wrong, diff.expected, analysis), analysis.comparison)

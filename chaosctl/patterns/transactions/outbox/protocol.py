@@ -21,7 +21,7 @@ from chaosctl.node.pattern import (
     Retry,
     Timeout,
 )
-from chaosctl.node.tables import Changes, Cursor
+from chaosctl.node.tables import ChangedRows, Cursor
 from chaosctl.patterns.transactions.accounts import AccountOptions, holder_of, negate
 from chaosctl.patterns.transactions.events import Effects
 
@@ -171,7 +171,7 @@ class Statement(Message):
 class StatementOk(Message):
     """The changes among the receipts for the messages of the asking node, by gid."""
 
-    receipts: Changes[Receipt]
+    receipts: ChangedRows[Receipt]
 
     is_periodic = True
 

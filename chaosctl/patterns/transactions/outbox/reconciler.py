@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
-from chaosctl.node.tables import Changes, Cursor, Row
+from chaosctl.node.tables import ChangedRows, Cursor, Row
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import negate
 from chaosctl.patterns.transactions.events import Effects, MessageDone, MessageStored
@@ -55,7 +55,7 @@ class TableCopy(Generic[Row]):
         self.rows: dict[str, Row] = {}
         self.cursor: Cursor | None = None
 
-    def update(self, changes: Changes[Row]) -> set[str]:
+    def update(self, changes: ChangedRows[Row]) -> set[str]:
         """Apply changes, and return the gids that they concern."""
         deleted = list(self.rows) if changes.is_whole_table else changes.deleted
         for gid in deleted:

@@ -46,7 +46,7 @@ KEYS_PER_PREFIX = 10**6
 """The size of the range of numeric keys that each `key_prefix` selects."""
 
 
-class Operations(ABC):
+class HttpOperations(ABC):
     """The operations that one node gets. Any thread may perform them."""
 
     def __init__(self, options: HttpOptions) -> None:
@@ -94,7 +94,7 @@ class Operations(ABC):
         return values
 
 
-class StandardOperations(Operations):
+class StandardOperations(HttpOperations):
     """Those of a workload such as "key-value". The name of each says whether it has a value, and may be refused."""
 
     def perform(self, session: HttpSession, operation: Operation) -> object:
@@ -148,7 +148,7 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
     return value
 
 
-class OwnOperations(Operations):
+class OwnOperations(HttpOperations):
     """Those that the user has named, and the requests of a scenario. The value of each is the ID of its effects."""
 
     def perform(self, session: HttpSession, operation: Operation) -> str:

@@ -20,7 +20,7 @@ from chaosctl.analysis.checks.linearizability.models import (
     Register,
     Set,
 )
-from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.plan import ObjectOperation
 
 DrawnOperation = tuple[str, object]
 """The name of an operation, and its argument or answer."""
@@ -101,7 +101,7 @@ GENERATORS = {
 """By name, a model and a function that returns a random operation for it."""
 
 
-def random_steps(name: str, random: Random, max_steps: int = 7) -> list[Step]:
+def random_steps(name: str, random: Random, max_steps: int = 7) -> list[ObjectOperation]:
     """Return random overlapping operations. A quarter of the updates are indeterminate."""
     model, draw = GENERATORS[name]
     spans = _random_spans(random.randint(2, max_steps), random)
@@ -112,7 +112,7 @@ def random_steps(name: str, random: Random, max_steps: int = 7) -> list[Step]:
         is_indeterminate = f not in model.reads and random.random() < INDETERMINATE_SHARE
         if is_indeterminate and f in model.result_operations:
             value = model.without_answer(value)
-        steps.append(Step(number, f, value, invoked, None if is_indeterminate else returned))
+        steps.append(ObjectOperation(number, f, value, invoked, None if is_indeterminate else returned))
     return sorted(steps, key=lambda step: step.invocation_row)
 
 
@@ -133,12 +133,12 @@ def _random_spans(count: int, random: Random) -> list[tuple[int, int]]:
     return [(times.index(begin), times.index(end)) for begin, end in spans]
 
 
-def is_linearizable(steps: list[Step], model: Model) -> bool:
+def is_linearizable(steps: list[ObjectOperation], model: Model) -> bool:
     """Try every order, and every choice of the operations that may not have happened."""
     return _has_valid_order(steps, model, model.initial)
 
 
-def _has_valid_order(remaining: list[Step], model: Model, state: object) -> bool:
+def _has_valid_order(remaining: list[ObjectOperation], model: Model, state: object) -> bool:
     first_return = min((step.return_row for step in remaining if step.return_row is not None), default=None)
     if first_return is None:
         return True  # Only indeterminate operations remain, and they may be left out.
@@ -153,7 +153,7 @@ def _has_valid_order(remaining: list[Step], model: Model, state: object) -> bool
     return False
 
 
-def describe(steps: list[Step]) -> str:
+def describe(steps: list[ObjectOperation]) -> str:
     """Return a history as a failing test shows it."""
     ends = ["" if step.return_row is None else step.return_row for step in steps]
     return "; ".join(

@@ -20,7 +20,7 @@ from chaosctl.analysis.checks.linearizability import plan as linearizable_plan
 from chaosctl.analysis.checks.linearizability import search as linearizable_search
 from chaosctl.analysis.checks.linearizability import shortcuts
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
-from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.plan import ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import search, search_plan
 from chaosctl.analysis.checks.linearizability.shortcuts import (
     decide_linearizability,
@@ -112,7 +112,7 @@ def test_the_shortest_invalid_prefix_is_minimal(name):
         assert not is_linearizable(involved, model), describe(steps)
 
 
-def _assert_explains(order: list[tuple[int, object]], steps: list[Step], model: Model) -> None:
+def _assert_explains(order: list[tuple[int, object]], steps: list[ObjectOperation], model: Model) -> None:
     """Assert that `order`, pairs of (step number, state after it), is a linearization of `steps`."""
     by_number = {step.number: step for step in steps}
     numbers = [number for number, _state in order]
@@ -207,11 +207,11 @@ def test_a_broken_rule_disagrees_with_brute_force(rules, line, replacement):
     pytest.fail(f"{MAX_HISTORIES_PER_MUTANT} histories did not notice")
 
 
-def _mutant_checker(rules: str, line: str, replacement: str) -> Callable[[list[Step], Model], bool | None]:
+def _mutant_checker(rules: str, line: str, replacement: str) -> Callable[[list[ObjectOperation], Model], bool | None]:
     """Return a checker whose source has `line` replaced with `replacement`."""
     mutant = _mutate_module(MODULES[rules], line, replacement)
 
-    def judge(steps: list[Step], model: Model) -> bool | None:
+    def judge(steps: list[ObjectOperation], model: Model) -> bool | None:
         if rules == ZONES:
             involved = mutant.find_zone_conflict(steps, model.initial)
             return None if involved is None else not involved
