@@ -159,7 +159,7 @@ class _HistoryRows:
     def __init__(self) -> None:
         self.rows: list[Operation] = []
 
-    def add(self, process: int, row_type: str, value: Any) -> None:
+    def add(self, process: int, row_type: Any, value: Any) -> None:
         index = len(self.rows)
         self.rows.append(
             Operation(index=index, time=index * 1_000_000, process=process, type=row_type, f="txn", value=value)
