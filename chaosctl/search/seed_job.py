@@ -206,7 +206,7 @@ def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
     if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:
-        result.why = result.why.partition(". ")[0]  # The rest is advice on a file that the user has not written.
+        result.why = run.verdict.why_without_advice  # The advice is about a file that the user has not written.
     return msgspec.structs.replace(
         result,
         schedule=job.schedule,

@@ -15,7 +15,11 @@ from chaosctl.analysis.history.files.findings import Overdue
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 
-WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
+
+def no_final_read() -> CheckResult:
+    """Return the result for a history that does not show the final state."""
+    why = "Nothing was compared: no read began after the last add."
+    return untested(why).with_advice("End the history with a read.")
 
 
 def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:

@@ -56,10 +56,12 @@ class InvariantCheck:
             if (change := change_in(row)) is None:
                 continue
             if change.too_large:
-                return untested(
+                why = (
                     f"It was checked only until the variables of {row.node} exceeded {MAX_VARIABLES_BYTES >> 10} KiB "
-                    f'{at_time(row.time)}. Lower workload.rate or duration, or show less of "{change.too_large}".'
+                    f"{at_time(row.time)}."
                 )
+                advice = f'Lower workload.rate or duration, or show less of "{change.too_large}".'
+                return untested(why).with_advice(advice)
             if change.is_starting:
                 without_values.add(row.node)
                 continue
@@ -79,7 +81,8 @@ class InvariantCheck:
                 return violated(why, *self._evidence(in_order, last_rows, row))
 
         if not nodes:
-            return untested("The run has recorded no variables. If the roles show some now, run it again.")
+            reason = "The run has recorded no variables."
+            return untested(reason).with_advice("If the roles show some now, run it again.")
         if not change_count:
             return untested("No variable changed while all nodes had started, so the invariant was not put to a test.")
         return passed(f"It held after {count_text(change_count, 'step')} that changed variables.", steps=change_count)

@@ -135,7 +135,7 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     why = f"Key {value_text(first_key)}: {result.why}"
     if other_keys:
         why += f" The verdict on {len(other_keys)} other keys is the same."
-    return msgspec.structs.replace(result, why=why)
+    return msgspec.structs.replace(result, why=why, why_without_advice="")
 
 
 # Notes for the user.

@@ -15,7 +15,7 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.event_types.runner import NeverAsked
@@ -88,11 +88,11 @@ def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult
 class NotApplicable(CheckResult, frozen=True):
     """An unknown result that still lacks its advice, because a check does not know whether the user has chosen it."""
 
-    def with_advice(self, *, is_removable: bool) -> CheckResult:
+    def with_removal_advice(self, *, is_removable: bool) -> CheckResult:
         """Return an ordinary result, which advises to remove the check if the user can do that."""
         result = CheckResult(**asdict(self))
         if is_removable:
-            return replace(result, why=f"{self.why} Remove this check from expect.checks.")
+            return result.with_advice("Remove this check from expect.checks.")
         return result
 
 
@@ -206,7 +206,7 @@ def _untested_with_advice(recording: Recording, why: str, advice: str, counts: d
         return untested(why, **counts)
     if any(overload.is_lasting for overload in overloads_of(recording)):
         advice = capacity_advice(recording)  # More time and more operations do not help an overloaded system.
-    return untested(f"{why} {advice}", **counts)
+    return untested(why, **counts).with_advice(advice)
 
 
 def _can_advice_help(recording: Recording) -> bool:

@@ -98,7 +98,13 @@ class CoverageGap(NamedTuple):
     """A reason why a run proves nothing. Runs with the same gap share its `cause`; `text` has this run's details."""
 
     cause: str
-    text: str
+    reason: str
+    advice: str | None = None
+
+    @property
+    def text(self) -> str:
+        """The reason, followed by the advice if there is any."""
+        return self.reason if self.advice is None else f"{self.reason} {self.advice}"
 
     @property
     def disturbance(self) -> str:
@@ -117,10 +123,10 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
 
     If the run `is_stopped`, its file is not blamed for what is untested, because the rest might have tested it.
     """
-    node_gaps = _gaps("node-problem", _describe_node_problems(recording))
-    untested_gaps = _gaps("nothing-finished", _why_nothing_finished(recording))
+    node_gaps = list(_describe_node_problems(recording))
+    untested_gaps = list(_why_nothing_finished(recording))
     if overload := why_overloaded(recording):  # It explains why operations did not finish or succeed.
-        untested_gaps = [CoverageGap(OVERLOADED, overload)]
+        untested_gaps = [CoverageGap(OVERLOADED, overload.reason, overload.advice)]
     elif is_drawn:
         untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
         if recording.info.setup.is_stepwise:
@@ -132,8 +138,8 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
     if is_stopped:
         untested_gaps = []
     elif not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
-        untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
-        untested_gaps += _gaps("idle-during-faults", _why_no_request_met_a_fault(recording))
+        untested_gaps = list(_why_never_succeeded(recording))
+        untested_gaps += list(_why_no_request_met_a_fault(recording))
 
     # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
     machine_gaps = []
@@ -316,7 +322,7 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 # Operations that tested nothing.
 
 
-def _why_nothing_finished(recording: Recording) -> Iterator[str]:
+def _why_nothing_finished(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
     if not recording.info.load.has_clients:
         return
@@ -326,14 +332,14 @@ def _why_nothing_finished(recording: Recording) -> Iterator[str]:
         if recording.info.load.is_scripted:  # A step with `at` is always sent.
             advice = "Change `when` in workload.script."
         # If the run was interrupted, the workload is not to blame.
-        yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
+        yield CoverageGap("nothing-finished", "Clients sent no operation.", advice if recording.complete else None)
     elif not any(row.type in ("ok", "fail") for row in rows):
         unmatched = unmatched_answers_clause(recording)
         advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
-        yield f"No operation finished{unmatched}. {advice}"
+        yield CoverageGap("nothing-finished", f"No operation finished{unmatched}.", advice)
 
 
-def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
+def _why_no_request_met_a_fault(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason if all faults fell between the requests of a slow scenario, or into a stage without load.
 
     A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
@@ -347,10 +353,11 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[str]:
         if any(call.due_ns <= fault.end_ns and fault.start_ns <= call.ended_ns for call in calls):
             return
     alternative = ", or use `chaosctl explore`" if events_of(recording, ScenarioLearned) else ""
-    yield f"No request was under way during any fault. Raise {load_key(recording)}{alternative}."
+    advice = f"Raise {load_key(recording)}{alternative}."
+    yield CoverageGap("idle-during-faults", "No request was under way during any fault.", advice)
 
 
-def _why_never_succeeded(recording: Recording) -> Iterator[str]:
+def _why_never_succeeded(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     if has_warmed_up(recording) or events_of(recording, ScenarioLearned):
         return  # The scenario has passed without a fault, so it expects its refusals.
@@ -364,9 +371,9 @@ def _why_never_succeeded(recording: Recording) -> Iterator[str]:
             continue
         why = f"No {f} succeeded, of {len(tries)} sent"
         if unmatched := unmatched_answers_clause(recording):
-            yield f"{why}{unmatched}. {IN_REPLY_TO_ADVICE}"
+            yield CoverageGap("never-succeeded", f"{why}{unmatched}.", IN_REPLY_TO_ADVICE)
         else:
-            yield f"{why} ({error_text(tries[0])}). {_advice_on_tries(recording, tries)}"
+            yield CoverageGap("never-succeeded", f"{why} ({error_text(tries[0])}).", _advice_on_tries(recording, tries))
 
 
 def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
@@ -406,12 +413,12 @@ def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
         yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
 
 
-def _describe_node_problems(recording: Recording) -> Iterator[str]:
+def _describe_node_problems(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each node that lost messages in its inbox, or never started."""
 
-    def describe(event: Problem, what: str, advice: str) -> str:
+    def describe(event: Problem, what: str, advice: str) -> CoverageGap:
         detail = f" ({event.why})" if event.why else ""
-        return f"{event.node}: {what}, first {at_time(event.time)}{detail}. {advice}"
+        return CoverageGap("node-problem", f"{event.node}: {what}, first {at_time(event.time)}{detail}.", advice)
 
     for event in _first_per_node(recording, InboxFull):
         overflow = "its inbox overflowed, and messages were dropped that no fault had dropped"

@@ -65,6 +65,9 @@ def judge(
     why = reason.text
     if remark.text:
         why = f"{as_sentence(reason.text)} {remark.text}"  # The reason may come from the user's own check.
+    why_without_advice = ""
+    if verdict is Verdict.UNKNOWN:
+        why_without_advice = reason.text_without_advice or reason.text
 
     disturbance = _disturbance(recording, [*doubts, *checks.values(), *thresholds])
     return VerdictDocument(
@@ -73,6 +76,7 @@ def judge(
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
         why=why,
+        why_without_advice=why_without_advice,
         cause=reason.cause,
         reasons=[doubt.text for doubt in doubts],
         checks=checks,
@@ -186,7 +190,7 @@ def _judge_without_time_advice(
 ) -> CheckResult:
     result = run_check(name, load_check(name, model, pattern=recording.info.pattern), recording)
     if isinstance(result, NotApplicable):
-        return result.with_advice(is_removable=is_removable)
+        return result.with_removal_advice(is_removable=is_removable)
     # If the check misses something that may still happen, it fails only if the system had enough time.
     return with_blamed_fault(decide_overdue(result, recording), recording)
 
@@ -222,7 +226,15 @@ def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
 
 
 def _undecided(threshold: ThresholdResult, why: str) -> ThresholdResult:
-    return replace(threshold, result=Verdict.UNKNOWN, why=why, evidence=[], is_suspected=False, disturbance="")
+    return replace(
+        threshold,
+        result=Verdict.UNKNOWN,
+        why=why,
+        why_without_advice="",
+        evidence=[],
+        is_suspected=False,
+        disturbance="",
+    )
 
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
@@ -244,10 +256,13 @@ class _Reason(NamedTuple):
     """How a busy machine changed the result, if `text` says so."""
     cause: str = ""
     """A short label that runs with the same reason share, such as the name of a check."""
+    text_without_advice: str = ""
+    """If `text` ends with advice: the part before it."""
 
 
 def _reason_from(label: str, result: CheckResult | ThresholdResult) -> _Reason:
-    return _Reason(f"{label}: {result.why}", result.disturbance, cause=label)
+    reason = result.why_without_advice or result.why
+    return _Reason(f"{label}: {result.why}", result.disturbance, cause=label, text_without_advice=f"{label}: {reason}")
 
 
 def _doubts(
@@ -258,10 +273,9 @@ def _doubts(
     gaps: Sequence[CoverageGap],
 ) -> list[_Reason]:
     """Return the reasons why the run may have tested nothing. With any of them, it cannot pass."""
-    doubts = []
     if not checks and not thresholds:
-        doubts.append(_Reason("Nothing was checked. Name checks or thresholds in [expect].", cause="nothing-checked"))
-    doubts += [_Reason(gap.text, gap.disturbance, gap.cause) for gap in gaps]
+        gaps = [CoverageGap("nothing-checked", "Nothing was checked.", "Name checks or thresholds in [expect]."), *gaps]
+    doubts = [_Reason(gap.text, gap.disturbance, gap.cause, gap.reason) for gap in gaps]
 
     misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
     if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
@@ -293,7 +307,8 @@ def _with_overriding_reason(
             return [*overloads, _reason_from(name, check), *others]
     advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
-        return [_Reason(advice, cause="short-timeouts"), *doubts]
+        reason = recording.info.timing.timeout_reason
+        return [_Reason(advice, cause="short-timeouts", text_without_advice=reason), *doubts]
     return doubts
 
 

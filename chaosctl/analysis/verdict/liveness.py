@@ -238,7 +238,7 @@ def with_time_advice(result: CheckResult, more_time_s: Mapping[str, float]) -> C
     """
     if not result.more_time_s:
         return result
-    return replace(result, why=f"{result.why} {time_advice(more_time_s)}")
+    return result.with_advice(time_advice(more_time_s))
 
 
 def time_advice(more_time_s: Mapping[str, float]) -> str:

@@ -14,6 +14,7 @@ holds for every subject, because a disk, a link or a lock may be its limit, and 
 
 from collections import Counter
 from statistics import correlation, linear_regression, mean
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
@@ -55,7 +56,14 @@ OVERLOADED = "overloaded"
 """The cause of the verdict on a run that shows only an overload."""
 
 
-def why_overloaded(recording: Recording) -> str | None:
+class Diagnosis(NamedTuple):
+    """How the system failed to serve its load, and what to change."""
+
+    reason: str
+    advice: str
+
+
+def why_overloaded(recording: Recording) -> Diagnosis | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
     if not overloads or not overloads[0].is_lasting:
@@ -63,7 +71,7 @@ def why_overloaded(recording: Recording) -> str | None:
     advice = capacity_advice(recording)
     if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
         advice += " To give it more time to recover, raise `grace`."
-    return f"{describe_overloads(recording)} {advice}"
+    return Diagnosis(describe_overloads(recording), advice)
 
 
 def describe_overloads(recording: Recording) -> str:
@@ -88,15 +96,17 @@ def describe_overloads(recording: Recording) -> str:
 # Overloads that only the answers show.
 
 
-def _why_default_rate_is_too_high(recording: Recording) -> str | None:
+def _why_default_rate_is_too_high(recording: Recording) -> Diagnosis | None:
     if overload := describe_overloads(recording):  # Even one that has ended, because nobody caused it on purpose.
-        return f"{overload} {capacity_advice(recording)}"
+        return Diagnosis(overload, capacity_advice(recording))
     if backlog := describe_backlog(recording):
-        return f"{backlog} {rate_advice(recording)}"
+        return Diagnosis(backlog, rate_advice(recording))
     calls = _calm_calls(recording)
     conflicts = len(calls) - len(without_lock_conflicts(recording, calls))
     if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calls)):
-        return f"Without any fault, {conflicts} of {len(calls)} operations got no lock. {rate_advice(recording)}"
+        return Diagnosis(
+            f"Without any fault, {conflicts} of {len(calls)} operations got no lock.", rate_advice(recording)
+        )
     # If nothing was answered, no rate is low enough, and other gaps say more.
     return why_not_served_when_calm(recording) if any(call.is_answered for call in calls) else None
 
@@ -126,7 +136,7 @@ def describe_backlog(recording: Recording) -> str:
     return ""
 
 
-def why_not_served_when_calm(recording: Recording) -> str | None:
+def why_not_served_when_calm(recording: Recording) -> Diagnosis | None:
     """Return why a service, or any subject at the default rate, did not serve its load in the calm times, if so."""
     info = recording.info
     if (info.sees_messages and not info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
@@ -137,17 +147,19 @@ def why_not_served_when_calm(recording: Recording) -> str | None:
         summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
         late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
         if late_count > MAX_LATE_SHARE * len(calls):
-            return f"{summary} in time. {rate_advice(recording)}"
+            return Diagnosis(f"{summary} in time.", rate_advice(recording))
         # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
         if not info.sees_messages and _best_availability(calls) < MIN_AVAILABILITY:
             failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-            return f"{summary} ({error_text(failure)}). Remove the cause. {rate_advice(recording)}"
+            return Diagnosis(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
 
     _, first_fault_ns = _calm_spans(recording)[0]
     # Under load, clients run iterations of the user's scenario.
     for iteration in events_of(recording, IterationFailed):
         if iteration.time < first_fault_ns:
-            return f"Under load, the scenario failed without any fault ({iteration.why}). {rate_advice(recording)}"
+            return Diagnosis(
+                f"Under load, the scenario failed without any fault ({iteration.why}).", rate_advice(recording)
+            )
     return None
 
 

@@ -64,7 +64,7 @@ def overdue(
 
 
 def untested(why: str, *evidence: Evidence, **counts: int) -> CheckResult:
-    """Report that the recording has nothing to compare. `why` names the change that gives a result."""
+    """Report that the recording has nothing to compare. `with_advice` adds the change that gives a result."""
     return CheckResult(Verdict.UNKNOWN, why, list(evidence), counts)
 
 

@@ -60,8 +60,8 @@ class _Window(NamedTuple):
 
 def why_not_steady(recording: Recording) -> list[str]:
     """Return each reason why the system did not work without faults; none if it did."""
-    if overload := why_not_served_when_calm(recording):  # It may not show in so short a window.
-        return [overload]
+    if diagnosis := why_not_served_when_calm(recording):  # It may not show in so short a window.
+        return [f"{diagnosis.reason} {diagnosis.advice}"]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
         return []

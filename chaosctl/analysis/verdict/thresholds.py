@@ -52,6 +52,7 @@ def judge_thresholds(
             judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
             judged.result = Verdict.UNKNOWN
             judged.why = disturbance
+            judged.why_without_advice = ""
             judged.disturbance = disturbance
     return results
 
@@ -93,7 +94,8 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics, recording: Recor
 
     selected = _select(threshold, metrics)
     if len(selected) > 1:
-        judged.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
+        judged.why = f"This selection has {len(selected)} values."
+        judged.add_advice("Add phase, side, f or type.")
         return judged
 
     measured = selected[0] if selected else MeasuredValue(value=None)
@@ -113,11 +115,12 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics, recording: Recor
         if judged.unanswered:
             judged.why = f"At least {_amount(low, unit)}, but it may be more: {judged.unanswered}."
         if "timed_out" in measured.extra:
-            judged.why += " To measure it, raise `timeout` in [workload]."
+            judged.add_advice("To measure it, raise `timeout` in [workload].")
         return judged
     if _is_undecided(threshold, low, high):
         advice = _rate_advice(threshold, judged.value, high - low, demand_of(recording))
-        judged.why = f"Clients asked too rarely to tell: it lasted between {low:.3g} and {high:.3g} s. {advice}"
+        judged.why = f"Clients asked too rarely to tell: it lasted between {low:.3g} and {high:.3g} s."
+        judged.add_advice(advice)
         return judged
     judged.result, why = _compare(threshold, judged.value, unit)
     judged.why = f">= {why}" if judged.is_lower_bound else why

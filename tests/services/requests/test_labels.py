@@ -102,7 +102,7 @@ def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
 def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause):
     run, _ = misspelt_run
     assert run.verdict.verdict == "unknown"
-    assert 'The nearest labels were "POST /pay"' in dict(coverage_gaps(run.recording))[cause]
+    assert 'The nearest labels were "POST /pay"' in {gap.cause: gap.text for gap in coverage_gaps(run.recording)}[cause]
 
 
 @pytest.mark.thorough

@@ -76,18 +76,17 @@ class LeaderReplaced:
             damaged = damaged_nodes(recording, fault.end_ns) & other_voters
             has_majority = Quorum.more_than_half_of(voters).is_met_by(other_voters - damaged)
             if damaged and not has_majority:
-                result = untested(
-                    f"{why} Without {', '.join(sorted(damaged))}, where a file is damaged, the others are no majority. "
-                    "Move this fault before the damage, or add nodes."
-                )
+                names = ", ".join(sorted(damaged))
+                reason = f"{why} Without {names}, where a file is damaged, the others are no majority."
+                result = untested(reason).with_advice("Move this fault before the damage, or add nodes.")
                 continue
             if old_term.end_ns < fault.end_ns and has_majority:
                 finding = violated(
                     f"{why} {advice}", timed_evidence(f"{old_term.node} ceased to lead", old_term.end_ns)
                 )
                 return _unless_machine_was_busy(finding, recording, fault.start_ns, fault.end_ns)
-            result = untested(
-                f'{why} {advice} If that is the design, write promise = "no-failover" in [expect]. '
+            result = untested(why).with_advice(
+                f'{advice} If that is the design, write promise = "no-failover" in [expect]. '
                 "If it is a bug, a threshold on takeover-time makes it fail."
             )
         return result
@@ -147,7 +146,7 @@ def _find_unsettled_election(recording: Recording, overlaps: Sequence[Overlap]) 
         is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
         if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
             why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
-            return untested(f"{why} {longer_recovery_advice(timeout_ns)}")
+            return untested(why).with_advice(longer_recovery_advice(timeout_ns))
     return None
 
 

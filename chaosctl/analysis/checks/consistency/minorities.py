@@ -50,7 +50,7 @@ class MinoritySilent:
         if needs_request and not request_count:
             # The lease must expire first. After that, clients get one second to send requests.
             advice = f"Cut off a minority for at least {1 + recording.info.membership.lingers:g} s."
-            return untested(f"Clients sent no operation to a side without a majority. {advice}")
+            return untested("Clients sent no operation to a side without a majority.").with_advice(advice)
         when = f"over {recording.info.membership.lingers:g} s into" if recording.info.membership.lingers else "during"
         why = f"No side without a majority completed an operation that began {when} a partition."
         return passed(why, sides=len(sides), asked=request_count)

@@ -14,8 +14,8 @@ from itertools import accumulate
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
 from chaosctl.analysis.checks.final_reads import (
-    WHY_NO_FINAL_READ,
     final_reads_of,
+    no_final_read,
     overdue_in_final_read,
     result_of_prefix,
     unread_nodes,
@@ -25,7 +25,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, violated
 
 MAX_SUMS = 100_000
 """Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
@@ -99,7 +99,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
     finals = final_reads_of(recording, adds, reads)
     unread = unread_nodes(recording, finals)
     if not finals and not unread:
-        return untested(WHY_NO_FINAL_READ)
+        return no_final_read()
 
     required = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
     optional = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]

@@ -108,8 +108,9 @@ class FencingTokens:
             return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
         for call in grants:
             if "token" not in call.result:
-                why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
-                return untested(why, operation_evidence(call.last, f"{call.last.node} gave the lock to {_owner(call)}"))
+                why = "An answer to acquire has no whole number as its token."
+                evidence = operation_evidence(call.last, f"{call.last.node} gave the lock to {_owner(call)}")
+                return untested(why, evidence).with_advice("For a service, set `answer` of acquire.")
         violation = _find_repeated_token(grants) or _find_falling_token(grants)
         return violation or passed("Each owner had a greater token than all owners before.", owners=len(grants))
 

@@ -287,10 +287,8 @@ def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally
         why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
         return too_few_answers(recording, why)
     if missing:
-        return untested(
-            f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
-            "Dequeue until it is empty."
-        )
+        reason = f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."
+        return untested(reason).with_advice("Dequeue until it is empty.")
     why = f"All {tally.acknowledged_count} acknowledged messages came out of the queue."
     if tally.duplicates or tally.reorderings:
         why += f" {len(tally.duplicates)} came more than once, {len(tally.reorderings)} out of order."

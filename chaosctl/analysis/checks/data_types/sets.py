@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.final_reads import (
-    WHY_NO_FINAL_READ,
     final_reads_of,
+    no_final_read,
     overdue_in_final_read,
     result_of_prefix,
     unread_nodes,
@@ -29,7 +29,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
 from chaosctl.support.units import NS_PER_MS
 
 ADD_OPERATIONS = ("add", "broadcast")
@@ -78,7 +78,7 @@ class SetFull:
         if not any(call.outcome == "ok" for call in adds):
             return too_few_operations(recording, "No added element was acknowledged.")
         if not finals and not unread:
-            return untested(WHY_NO_FINAL_READ)
+            return no_final_read()
         return _judge_final_reads(recording, _known_elements(adds, reads, unread), reads, finals)
 
 

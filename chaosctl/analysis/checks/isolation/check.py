@@ -5,6 +5,8 @@ that the level forbids, most of which are cycles in this graph, and reports the 
 without anomalies passes only if its reads gave the check something to compare.
 """
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
@@ -84,13 +86,13 @@ class Isolation:
         committed = sum(txn.outcome == "ok" for txn in inference.txns)
         edge_count = inference.graph.edge_count
         if not inference.read_count:
-            why = "No transaction read a key that it had not written itself. Add such reads."
-            return too_few_operations(recording, why)
+            why = "No transaction read a key that it had not written itself."
+            return _nothing_compared(recording, why, "Add such reads.")
         if not edge_count:
-            why = "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
-            return too_few_operations(recording, why)
+            why = "No transaction read a key that another one wrote, so nothing was compared."
+            return _nothing_compared(recording, why, "Use fewer keys.")
         if inference.has_dropped_edges:
-            return untested("Too many transactions overwrote values of the same key. Use more keys.")
+            return untested("Too many transactions overwrote values of the same key.").with_advice("Use more keys.")
 
         why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level_name} forbids."
         if inference.is_too_large_to_saturate:
@@ -162,3 +164,9 @@ def _edge_label(kind: EdgeKind) -> str:
     if kind is EdgeKind.CONFLICT or kind in RW_KINDS:
         return "rw"
     return "wr" if kind is EdgeKind.WR else "ww"
+
+
+def _nothing_compared(recording: Recording, why: str, advice: str) -> CheckResult:
+    """Return an unknown result with this advice, followed by the usual advice on getting more operations."""
+    result = too_few_operations(recording, f"{why} {advice}")
+    return replace(result, why_without_advice=why)

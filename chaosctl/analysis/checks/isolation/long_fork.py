@@ -46,7 +46,7 @@ class LongFork:
             return untested(f"{error}.")
         written = [key for txn in txns for key in txn.written_keys()]
         if len(set(written)) < len(written):
-            return untested("Some keys were written more than once. Check snapshot-isolation instead.")
+            return untested("Some keys were written more than once.").with_advice("Check snapshot-isolation instead.")
 
         initial = {
             key: hashable(recording.info.initial_value(key)) for txn in txns for _f, key, _value in txn.micro_ops

@@ -117,10 +117,8 @@ def judge_objects(
 
     if undecided:
         keys = ", ".join(value_text(key) for key in list(undecided)[:MAX_NAMED_KEYS])
-        return untested(
-            f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {keys}. "
-            "Use fewer clients or more keys."
-        )
+        reason = f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {keys}."
+        return untested(reason).with_advice("Use fewer clients or more keys.")
     if not answer_count:  # No answer could have been wrong, for example because clients only wrote.
         return too_few_operations(recording, _why_nothing_compared(model), operations=operation_count)
     why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."

@@ -66,14 +66,15 @@ def find_outage(recording: Recording) -> CheckResult | None:
         or _overload_advice(recording)
     )
     if advice:
-        return untested(f"{why} {advice}", *evidence)
+        return untested(why, *evidence).with_advice(advice)
 
     # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
     recovery_ns = to_ns(recording.info.timing.recovery)
     may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
     with_advice = f"{why} {longer_recovery_advice(outage.timeout_ns)}" if may_need_longer else why
     if not worst.is_required:
-        return untested(with_advice, *evidence)
+        result = untested(why, *evidence)
+        return result.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else result
     if _always_timed_out(recording, worst):
         return as_suspected(untested(why, *evidence), recording.info.timing.timeout_advice or timeout_advice(recording))
     if _may_have_lost_each_attempt(recording, outage, worst):

@@ -114,7 +114,7 @@ def _find_dead_server(recording: Recording) -> CheckResult | None:
     for failed_start in (*exits_during_start, *events_of(recording, NoInitOk)):
         if failed_start.node in recording.info.service.server_nodes and not _became_ready(recording, failed_start):
             advice = "See its stderr.log, or raise its start_timeout."
-            return untested(f"chaosctl could not start the server {failed_start.node} again. {advice}")
+            return untested(f"chaosctl could not start the server {failed_start.node} again.").with_advice(advice)
     return None
 
 
@@ -185,7 +185,7 @@ def _find_garbled_answer(recording: Recording) -> CheckResult | None:
         for call in failed_final_reads(recording, node):
             if call.error in ("malformed", "not-supported"):
                 why = f"{node}, where a file is damaged, gave an answer that chaosctl cannot read ({error_text(call)})."
-                return untested(f"{why} If it means to refuse, let it answer with status 503.")
+                return untested(why).with_advice("If it means to refuse, let it answer with status 503.")
     return None
 
 

@@ -100,7 +100,8 @@ class SingleEffect:
                 why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
                 if branch.node not in nodes_with_disk_loss(recording):
                     return violated(why, *map(_step_evidence, commits[:2]))
-                inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+                reason = f"{why} But its disk may have lost the first commit."
+                inconclusive = untested(reason).with_advice(KEEP_DISK_ADVICE)
         why = "No transaction was committed twice on one node."
         return _find_unexplained_balances(recording) or inconclusive or passed(why, commits=commit_count)
 
@@ -251,7 +252,7 @@ def _find_missing_commit(recording: Recording, committed: list[DistributedTransa
             if transaction.gid not in dead_gids:
                 return _report_partial_commit(recording, transaction, missing)
             why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
-            inconclusive = untested(f"{why} {REDELIVER_ADVICE}")
+            inconclusive = untested(why).with_advice(REDELIVER_ADVICE)
     return inconclusive
 
 

@@ -214,7 +214,7 @@ def _report_stuck_transfers(recording: Recording, stuck: list[str], why: str, ev
     dead_transfers = {transfer_id_of(gid) for gid in dead_letters(recording)}
     if dead_transfers.issuperset(stuck):
         examples = ", ".join(sorted(dead_transfers)[:MAX_EXAMPLES])
-        return untested(f"{why} But dead letters are pending: {examples}. {REDELIVER_ADVICE}")
+        return untested(f"{why} But dead letters are pending: {examples}.").with_advice(REDELIVER_ADVICE)
 
     idle_since_ns = last_activity_ns(recording)
     since_ns = min(idle_since_ns[gid] for gid in stuck if gid not in dead_transfers)

@@ -61,7 +61,7 @@ class Effects:
         final = final_reading(recording)
         traces = final_traces(recording)
         if final is None:
-            return untested("No effects were read. Use this check with [expect.effects].")
+            return untested("No effects were read.").with_advice("Use this check with [expect.effects].")
         if final.reading.error:
             return untested(f"The effects could not be read at the end. Check {final.reading.error}")
 
@@ -79,7 +79,8 @@ class Effects:
             return _judge_incomplete(recording, final, incomplete)
         if any(final.reading.pending.values()):
             pending = _pending_text(final)
-            return untested(f"After {_wait_text(final)}, {pending}, and may repeat an effect. {WAIT_LONGER_ADVICE}")
+            reason = f"After {_wait_text(final)}, {pending}, and may repeat an effect."
+            return untested(reason).with_advice(WAIT_LONGER_ADVICE)
         return _judge_complete(recording, final, traces)
 
 

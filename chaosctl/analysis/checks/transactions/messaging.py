@@ -119,7 +119,7 @@ class AcknowledgedMessages:
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
         if any(message.is_held_by_broker for message in waiting):
             # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
-            return untested(f"{why} {_held_message_advice(recording)}", **counts)
+            return untested(why, **counts).with_advice(_held_message_advice(recording))
 
         # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
         since_ns = max(0, waiting[0].acknowledgement.time)

@@ -51,7 +51,7 @@ class MonotoneStates:
                 if node not in nodes_with_disk_loss(recording):
                     evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
                     return violated(why, *evidence)
-                inconclusive = untested(f"{why} But its disk may have lost the first. {KEEP_DISK_ADVICE}")
+                inconclusive = untested(f"{why} But its disk may have lost the first.").with_advice(KEEP_DISK_ADVICE)
         return inconclusive or passed("No reported state went back.", histories=len(histories))
 
 

@@ -165,6 +165,8 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The longer times with which a new run would clear or confirm the suspicion, such as {"grace": 4.0}."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
+    why_without_advice: str = ""
+    """If `why` ends with advice: the text before it."""
 
     # What reports need to know about the harm.
     harm: Harm | None = None
@@ -179,6 +181,11 @@ class CheckResult(msgspec.Struct, frozen=True):
     """For how long a healthy majority had no leader, if that is the finding."""
     stable_latency_ms: tuple[int, int] | None = None
     """The median and the longest time until all reads of a set had an element."""
+
+    def with_advice(self, advice: str) -> "CheckResult":
+        """Return this result with advice at the end of `why`, such as the setting that would decide the check."""
+        reason = self.why_without_advice or self.why
+        return msgspec.structs.replace(self, why=f"{self.why} {advice}", why_without_advice=reason)
 
 
 # The result of the whole run.
@@ -205,6 +212,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     """See `MeasuredValue.bounds`."""
     samples: int = 0
     why: str = ""
+    why_without_advice: str = ""
+    """If `why` ends with advice: the text before it."""
     unanswered: str = ""
     """For a latency: how the operations without an answer were counted, if there were any."""
     evidence: list[Evidence] = []
@@ -213,6 +222,11 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     """The threshold was missed, but a busy machine may be to blame."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
+
+    def add_advice(self, advice: str) -> None:
+        """Append to `why` what the user can change to get a result."""
+        self.why_without_advice = self.why
+        self.why = f"{self.why} {advice}"
 
 
 class VerdictDocument(msgspec.Struct, kw_only=True):
@@ -224,6 +238,8 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     as_expected: bool = True
     exit_code: int = 0
     why: str = ""
+    why_without_advice: str = ""
+    """For an unknown verdict: the reason alone, without what to change or what was expected."""
     cause: str = ""
     """What `why` is about: a check, a threshold's metric, or a gap such as "incomplete". Empty for a pass."""
     reasons: list[str] = []
