@@ -27,7 +27,9 @@ from chaosctl.faults.node_faults import NodeFault as NodeFault
 from chaosctl.faults.nodes import Nodes as Nodes
 from chaosctl.faults.occurrence import Occurrence as Occurrence
 from chaosctl.node.backoff import Backoff as Backoff
+from chaosctl.node.challenge import CardLine as CardLine
 from chaosctl.node.challenge import Challenge as Challenge
+from chaosctl.node.challenge import Remedy as Remedy
 from chaosctl.node.event import Event as Event
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message

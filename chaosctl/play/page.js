@@ -285,7 +285,7 @@ function drawComparison(table) {
 // The switch between the game as it was played and the other designs. It appears when there is something to compare.
 function drawRemedies() {
   const isWorthIt = frame.comparison || isMet || !setup.challenge || frame.forecast?.verdict === "fail" || $("all-moves").checked;
-  const names = isWorthIt && frame.remedies.length ? ["", ...frame.remedies] : [];
+  const names = isWorthIt && (frame.has_moves || frame.comparison) && frame.remedies.length ? ["", ...frame.remedies] : [];
   const shown = frame.comparison?.shows_remedy ? frame.comparison.remedy : "";
   redraw("remedies", [names, shown], (line) => {
     if (line.dataset.shown !== shown) lastSeen.clear(); // The data of another run has not "just changed".

@@ -316,7 +316,7 @@ class Simulated(Engine):
             self.now_ns = round(max(self.comparison.start_ns, min(self.comparison.end_ns, time_ns)))
         else:
             self.now_ns = round(max(0, min(self.now_ns, time_ns)))
-            self.forecast, self.remedies = None, []
+            self.forecast = None
 
     def _go_to(self, time_ns: int) -> None:
         last_ns = self.comparison.end_ns if self.comparison else self._shown.reached_ns - 1

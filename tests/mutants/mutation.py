@@ -121,7 +121,7 @@ def generate_mutants() -> list[GeneratedMutant]:
             using[module].append(pattern)
 
     all_mutants = []
-    for module in sorted(using):
+    for module in sorted(using.keys() - {"chaosctl.patterns.client_cards"}):  # No run uses those.
         importing = [pattern for pattern in using[module] if pattern not in declaring[module]]
         patterns = (*declaring[module], *importing)
         all_mutants += [GeneratedMutant(module, patterns, change) for change in possible_changes(source_of(module))]

@@ -124,12 +124,12 @@ def test_an_abandoned_game_ends_by_itself(monkeypatch):
 
 
 def test_a_game_has_a_maximum_length(monkeypatch):
-    monkeypatch.setattr(Simulated, "max_length_ns", 200_000_000)
+    monkeypatch.setattr(Simulated, "max_length_ns", 2_200_000_000)
     engine = Simulated(Game("single", [], on_processes=False), Path("results"))
     threading.Thread(target=wait_for, args=[lambda: engine.advance() or engine.is_over]).start()
     engine.speed = 1
     engine.play()
-    assert 200_000_000 <= engine.now_ns < 500_000_000
+    assert 2_200_000_000 <= engine.now_ns < 2_500_000_000
 
 
 def test_a_taken_port_is_an_input_error():

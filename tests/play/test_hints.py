@@ -32,8 +32,9 @@ def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
             )
 
 
+@pytest.mark.ci_rows(3)
 @pytest.mark.thorough
-@pytest.mark.parametrize("start_ms", [1000, pytest.param(3337, marks=pytest.mark.conformance)])
+@pytest.mark.parametrize("start_ms", [2000, 4337])
 @pytest.mark.parametrize("pattern", HINTS)
 def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
     hint = HINTS[pattern]

@@ -1,5 +1,6 @@
 """The harm and the downtime on the first screen of a user's short file follow from the design, and not from names."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -86,7 +87,7 @@ def test_the_final_restart_does_not_prolong_an_outage_that_had_ended():
 def test_a_crash_of_the_majority_hits_the_voters():
     system = 'system = { pattern = "raft", nodes = 7, roles.voter = ["n1", "n2", "n3"] }\nworkload.rate = 20'
     text = screen(f'{system}\nfaults = [{{ kind = "crash", target = "majority", at = "500ms", duration = "1s" }}]')
-    assert "availability  0 % during faults" in text
+    assert re.search("availability +0 % during faults", text)
 
 
 def test_a_threshold_on_lost_writes_names_the_fault_that_lost_them():
@@ -98,4 +99,4 @@ def test_a_threshold_on_lost_writes_names_the_fault_that_lost_them():
         """,
         exit_code=1,
     )
-    assert "fault         split: " in text
+    assert re.search("fault +split: ", text)

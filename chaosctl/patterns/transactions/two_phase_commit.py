@@ -63,7 +63,6 @@ from chaosctl.patterns.transactions.events import (
     cause_of,
     error_code_of,
 )
-from chaosctl.support.units import NS_PER_S
 
 # Messages: the work, those of the paper, and `Inquire` for participants in doubt. Clients' are in accounts.py.
 
@@ -634,7 +633,7 @@ def was_locked_for_a_second(played: Played) -> bool:
     outcomes = [*played.reported("committed"), *played.reported("aborted")]
     ends_ns = {(each["node"], each["gid"]): each["time"] for each in outcomes}
     for each in played.reported("prepared"):
-        if ends_ns.get((each["node"], each["gid"]), played.now_ns) - each["time"] >= NS_PER_S:
+        if ends_ns.get((each["node"], each["gid"]), played.now_ns) - each["time"] >= 1e9:
             return True
     return False
 

@@ -13,7 +13,7 @@ from tests.reports.terminal.screens import first_screen
 
 POINTS = {
     "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],
-    "leader and workers": [r"downtime +1\.\d+ s", "assigns a task", "crashes", "lost", "restarts"],
+    "leader and workers": [r"downtime +1\.\d+ s", "no standby", "crashes", "restarts", "assigns a task"],
     "split brain": [r"n5 confirms entry (\d+)", "n5 and n4 both", r"n4 confirms entry \1 ", "heals", "discards"],
     "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 leads", "n4 confirms"],
     "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
