@@ -31,7 +31,13 @@ RAFT_ELECTION = (
     Mutant(  # Rule 4.2.3 keeps leaders stable. Safety does not depend on it.
         "raft-election",
         "votes-though-led",
-        (Edit("Voter.on_request_vote", "if self.options.check_quorum and self.hears_leader():", "if False:"),),
+        (
+            Edit(
+                "Voter.on_request_vote",
+                "if self.options.check_quorum and self.hears_leader() and not request.is_handover:",
+                "if False:",
+            ),
+        ),
     ),
 )
 
