@@ -9,8 +9,8 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
 
 MISSED = ("accept-keeps-promise", "stale-ack", "stale-reply")
-MAX_SEEDS = 200
-"""About a minute of CPU. benchmarks/README.md has the number that each slip needs."""
+MAX_SEEDS = 400
+"""About two minutes of CPU. benchmarks/README.md has the number that each slip needs."""
 
 
 @pytest.mark.thorough
