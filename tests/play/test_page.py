@@ -68,7 +68,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         browser.refresh()
         page.wait_for_text("#faults", f"{leader} is down")
 
-        page.click("#undo")
+        page.click("#all-moves", "#undo")
         wait_for(lambda: page.texts(".node.leader .name") == [leader] and not page.texts(".node.down"))
         stopped_s = float(page.wait_for_text("#clock", r"([\d.]+) s")[1])
         page.click("#step", "#step", "#step")
