@@ -177,8 +177,11 @@ class Painter:
                 cuts += fault.row.cuts
 
         facts = [*map(_KeyStep.as_fact, self._key_steps), *facts_about_nodes(recording)]
-        # The player's few operations cannot show an outage.
-        facts += self._own_operations(rows, now_ns, sent_ns) if sent_ns else self._outages(rows, now_ns)
+        if sent_ns:  # The player's few operations cannot show an outage.
+            facts += self._key_messages(rows_between(rows.messages, min(sent_ns), now_ns))
+            facts += self._own_operations(rows, now_ns, sent_ns)
+        else:
+            facts += self._outages(rows, now_ns)
         return Picture(
             nodes=list(self._nodes(recording, periods, holdings or {})),
             cuts=cuts,
@@ -224,6 +227,19 @@ class Painter:
             )
             self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
         return self._outage_facts
+
+    def _key_messages(self, messages: list[MessageRow]) -> Iterator[Fact]:
+        """Yield the messages between nodes that the pattern explains, with one line for a broadcast."""
+        captions = self._info.vocabulary.key_messages
+        sent = [row for row in messages if row.type in captions and row.status == "sent"]
+        receivers: defaultdict[tuple[int, str, str], list[str]] = defaultdict(list)
+        for row in sent[-MAX_FLIGHTS:]:
+            if row.dest in self._info.nodes and row.dest != row.src:
+                with suppress(msgspec.DecodeError):  # The log leaves out a very long body.
+                    words = words_for(row.type, msgspec.json.decode(row.body, type=dict), captions[row.type])
+                    receivers[row.time, row.src, words].append(row.dest)
+        for (time_ns, sender, words), nodes in receivers.items():
+            yield Fact(time_ns, f"{sender} → {', '.join(nodes)}: {words}")
 
     def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
         operations = rows_between(rows.operations, min(sent_ns), now_ns)

@@ -5,6 +5,7 @@ import pytest
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.play.engine import PlaybackControl
 from chaosctl.play.game import PlayerCommand
+from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS
@@ -54,3 +55,15 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
             assert shows_harm_to_data(engine) == (verdict == "fail")
             engine.control(PlaybackControl("cure"))
             assert card_of(engine) == as_played
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("pattern", "words"), [("paxos", "refused: ballot 1.n1"), ("raft", "overwrites its entry 2")])
+def test_the_timeline_tells_the_step_that_meets_the_challenge(pattern, words):
+    with simulating(pattern) as engine:
+        go_to(engine, 2000)
+        play(engine, HINTS[pattern].steps)
+        game = engine.game
+        sent_ns = {move.time_ns for move in game.moves if move.script}
+        picture = Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, engine.now_ns, sent_ns=sent_ns)
+    assert any(words in text for _time_ns, text, _kind in picture.timeline)

@@ -65,6 +65,8 @@ def check_every_line(folder):
             files.check_leaders(time, filter(None, match.groups()))
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
+        elif match := re.match(r"(\S+) (?:is|was not) (?:added|removed): (?:the members are (.+))?", text):
+            check_change_of_members(files, time, *match.groups())
         else:
             node = text.removesuffix(" discards writes and adopts the data of another node")
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
@@ -72,6 +74,14 @@ def check_every_line(folder):
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
     assert longest_s < 0.1 or any(re.search(" not served|served until", text) for _, text in facts)
     return [text for _, text in facts]
+
+
+def check_change_of_members(files, time, node, members):
+    if members:
+        commits = [row for row in files.events if row["event"] == "members_committed" and row["time"] == time]
+        assert members.split(", ") in [row["fields"]["members"] for row in commits]
+    else:
+        assert node in [row["fields"]["subject"] for row in files.events if row["event"] == "change_stalled"]
 
 
 def simulate_into(folder, experiment, overrides=()):

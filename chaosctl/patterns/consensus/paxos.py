@@ -191,8 +191,6 @@ class BallotRefused(Event, tag="refused"):
     promised: Ballot
     slot: int = 0
 
-    caption = "refuses ballot {ballot}, having promised {promised}"
-
 
 class ChosenSeen(Event):
     """A proposer learned that its value is chosen, because a majority accepted it."""
