@@ -56,14 +56,14 @@ OVERLOADED = "overloaded"
 """The cause of the verdict on a run that shows only an overload."""
 
 
-class Diagnosis(NamedTuple):
+class OverloadReason(NamedTuple):
     """How the system failed to serve its load, and what to change."""
 
     reason: str
     advice: str
 
 
-def why_overloaded(recording: Recording) -> Diagnosis | None:
+def why_overloaded(recording: Recording) -> OverloadReason | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
     if not overloads or not overloads[0].is_lasting:
@@ -71,7 +71,7 @@ def why_overloaded(recording: Recording) -> Diagnosis | None:
     advice = capacity_advice(recording)
     if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
         advice += " To give it more time to recover, raise `grace`."
-    return Diagnosis(describe_overloads(recording), advice)
+    return OverloadReason(describe_overloads(recording), advice)
 
 
 def describe_overloads(recording: Recording) -> str:
@@ -96,15 +96,15 @@ def describe_overloads(recording: Recording) -> str:
 # Overloads that only the answers show.
 
 
-def _why_default_rate_is_too_high(recording: Recording) -> Diagnosis | None:
+def _why_default_rate_is_too_high(recording: Recording) -> OverloadReason | None:
     if overload := describe_overloads(recording):  # Even one that has ended, because nobody caused it on purpose.
-        return Diagnosis(overload, capacity_advice(recording))
+        return OverloadReason(overload, capacity_advice(recording))
     if backlog := describe_backlog(recording):
-        return Diagnosis(backlog, rate_advice(recording))
+        return OverloadReason(backlog, rate_advice(recording))
     calls = _calm_calls(recording)
     conflicts = len(calls) - len(without_lock_conflicts(recording, calls))
     if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calls)):
-        return Diagnosis(
+        return OverloadReason(
             f"Without any fault, {conflicts} of {len(calls)} operations got no lock.", rate_advice(recording)
         )
     # If nothing was answered, no rate is low enough, and other gaps say more.
@@ -136,7 +136,7 @@ def describe_backlog(recording: Recording) -> str:
     return ""
 
 
-def why_not_served_when_calm(recording: Recording) -> Diagnosis | None:
+def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
     """Return why a service, or any subject at the default rate, did not serve its load in the calm times, if so."""
     info = recording.info
     if (info.sees_messages and not info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
@@ -147,17 +147,17 @@ def why_not_served_when_calm(recording: Recording) -> Diagnosis | None:
         summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
         late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
         if late_count > MAX_LATE_SHARE * len(calls):
-            return Diagnosis(f"{summary} in time.", rate_advice(recording))
+            return OverloadReason(f"{summary} in time.", rate_advice(recording))
         # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
         if not info.sees_messages and _best_availability(calls) < MIN_AVAILABILITY:
             failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-            return Diagnosis(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
+            return OverloadReason(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
 
     _, first_fault_ns = _calm_spans(recording)[0]
     # Under load, clients run iterations of the user's scenario.
     for iteration in events_of(recording, IterationFailed):
         if iteration.time < first_fault_ns:
-            return Diagnosis(
+            return OverloadReason(
                 f"Under load, the scenario failed without any fault ({iteration.why}).", rate_advice(recording)
             )
     return None
