@@ -179,13 +179,7 @@ class Game:
             original = load(text, catalogue(), file=str(source), overrides=overrides)
         first_plan = plan_of(original, source, seed=None, simulate=self.is_simulated)
 
-        # The file must lie beside the original, because it names programs by their relative paths.
-        self._folder = Path() if is_built_in or source.is_fifo() else source.parent
-        if not os.access(self._folder, os.W_OK):
-            raise BadInput(
-                f"{self._folder.resolve()}: chaosctl would save the game in this folder, but cannot write there. "
-                "Make it writable, or copy the experiment to another folder and play there."
-            )
+        self._folder = _folder_for_saving(source)
         self.file = next(file for file in self._file_names() if not file.exists())
         tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
         if is_built_in:
@@ -547,20 +541,26 @@ class Game:
                 table.pop(key, None)
         data = {key: value for key, value in data.items() if key not in KEYS_OF_MOVES and value != {}}
 
-        experiment = plan.experiment
-        has_no_load = experiment.workload.peak_rate == 0 and not experiment.workload.script
-        if not has_no_load and (self.is_simulated or not experiment.workload.rate):
-            workload = data.setdefault("workload", {})
-            workload["rate"] = RATE
-            if experiment.rate and not experiment.is_timed:
-                workload["rate"] = experiment.rate
+        if rate := self._rate_to_set(plan):
+            data.setdefault("workload", {})["rate"] = rate
         apply_overrides(data, masking.mask(list(overrides)))
         if taken := [key for key in KEYS_OF_MOVES if key in data]:
             raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the file that the game saves.")
         data["seed"] = plan.seed
-        if self.is_simulated and not experiment.network.regions:
+        if self.is_simulated and not plan.experiment.network.regions:
             return self._with_slow_links(data)
         return data
+
+    def _rate_to_set(self, plan: Plan) -> float | None:
+        """Return the operations per second of the game, or None if the load of the file stays as it is."""
+        experiment = plan.experiment
+        if experiment.workload.peak_rate == 0 and not experiment.workload.script:
+            return None
+        if experiment.workload.rate and not self.is_simulated:
+            return None
+        if experiment.rate and not experiment.is_timed:
+            return experiment.rate
+        return RATE
 
     def _with_slow_links(self, data: dict[str, Any]) -> TomlTable:
         """Return the tables with a network and a disk that one can watch, unless that would decide the verdict."""
@@ -572,6 +572,19 @@ class Game:
         if info.timing.short_timeouts or info.timing.timeout_warning:
             return data
         return slower
+
+
+def _folder_for_saving(source: Path) -> Path:
+    """Return where the game of this experiment is saved. Raises BadInput if chaosctl cannot write there."""
+    folder = source.parent  # The file names programs by their relative paths.
+    if library.built_in_name(source) or source.is_fifo():
+        folder = Path()
+    if not os.access(folder, os.W_OK):
+        raise BadInput(
+            f"{folder.resolve()}: chaosctl would save the game in this folder, but cannot write there. "
+            "Make it writable, or copy the experiment to another folder and play there."
+        )
+    return folder
 
 
 def _fit_to_page(tables: dict[str, Any]) -> None:
