@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -93,6 +94,7 @@ def test_nth_counts_the_steps_that_match():
 
 @pytest.mark.thorough
 def test_made_up_names_neither_flood_the_runner_nor_hide_a_rare_step():
-    reports = watch("[mkdir('data/' + urandom(3).hex().replace('1', 'x')) for _ in range(500)]; unlink('data/old')")
+    names = [f"{number:06x}".replace("1", "x") for number in Random(1).sample(range(16**6), 500)]
+    reports = watch(f"[mkdir('data/' + name) for name in {names}]; unlink('data/old')")
     assert len(reports) < 50
     assert reports[-1]["step"][:2] == ["unlink", "old"]
