@@ -121,7 +121,8 @@ class SeedItem(pytest.Item):
     @property
     def command(self) -> str:
         """The command that repeats and records this run."""
-        return f"chaosctl run{' --simulate' if self.simulate else ''} --seed {self.seed} {self.path}"
+        run = "chaosctl run --simulate" if self.simulate else "chaosctl run"
+        return f"{run} --seed {self.seed} {self.path}"
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:
         """Report an unexpected result without a traceback."""

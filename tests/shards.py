@@ -55,8 +55,12 @@ def _passed_before() -> frozenset[str]:
 
 
 def pytest_report_header():
-    count = len(_passed_before())
-    return [f"shard {SHARD}"] * bool(SHARD) + [f"{count} tests have passed before: see {PASSED}"] * bool(count)
+    lines = []
+    if SHARD:
+        lines.append(f"shard {SHARD}")
+    if passed := _passed_before():
+        lines.append(f"{len(passed)} tests have passed before: see {PASSED}")
+    return lines
 
 
 @pytest.fixture(autouse=True, scope="session")

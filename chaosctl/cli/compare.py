@@ -122,7 +122,7 @@ def compare(
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
-    if as_json + as_markdown + as_csv > 1:
+    if [as_json, as_markdown, as_csv].count(True) > 1:
         raise BadInput("choose one of --json, --markdown and --csv.")
     metrics = metrics or []
     commands = commands or []
@@ -204,7 +204,8 @@ def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str,
     workload = subject_of(experiment).workload_kind
     meanings = {}
     for text in varied:
-        table, _, name = text.partition("=")[0].strip().rpartition(".")
+        key, _, _values = text.partition("=")
+        table, _, name = key.strip().rpartition(".")
         if table == "workload.options" and workload in catalogue().workloads:
             meanings[name] = option_docstrings(catalogue().workload_options(workload)).get(name)
         elif table == "system.options" and experiment.system.subject in catalogue().patterns:
@@ -305,7 +306,7 @@ def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count
         if error.file == f"--set {override}":  # It comes from an option such as --vary: the user has typed no --set.
             error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
             break
-    is_everywhere = len(failed) == column_count > 1
+    is_everywhere = column_count > 1 and len(failed) == column_count
     return error.about("every variant" if is_everywhere else variants_text([spec.label for spec in failed]))
 
 

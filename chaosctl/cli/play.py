@@ -81,16 +81,22 @@ def play(
 
 
 def _list_challenges() -> None:
-    challenges = {name: challenge for name in PATTERNS if (challenge := load_pattern(name).challenge)}
-    for name, challenge in challenges.items():
-        typer.echo(f"chaosctl play {name:{max(map(len, challenges))}}  {challenge.goal}")
+    goals = {}
+    for name in PATTERNS:
+        if challenge := load_pattern(name).challenge:
+            goals[name] = challenge.goal
+    width = max(len(name) for name in goals)
+    for name, goal in goals.items():
+        typer.echo(f"chaosctl play {name:{width}}  {goal}")
     typer.echo("\nYou can also play any other pattern or experiment of `chaosctl list`, and your own service.")
 
 
 def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
-    console = Console(width=MAX_TEXT_WIDTH, file=(report := io.StringIO()), color_system=None, highlight=False)
+    report = io.StringIO()
+    console = Console(width=MAX_TEXT_WIDTH, file=report, color_system=None, highlight=False)
     screen.render(run, console)
-    command = run_command(game.file, *["--simulate"] * game.is_simulated, results=results)
+    options = ["--simulate"] if game.is_simulated else []
+    command = run_command(game.file, *options, results=results)
     return Result(summary_of(run).label, report.getvalue(), game.file.read_text(encoding="utf-8"), command)
 
 

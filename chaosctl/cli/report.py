@@ -66,17 +66,21 @@ def report(
     if [as_json, as_csv, as_markdown, as_transcript, as_files].count(True) > 1:
         raise BadInput("choose one of --json, --csv, --markdown, --transcript, or files (--html, --junit).")
 
+    names = runs or []
     if as_files:
-        _write_files(runs or [], results, junit, as_html=as_html)
+        _write_files(names, results, junit, as_html=as_html)
     elif as_csv:
-        _print_csv(runs or [], results)
+        _print_csv(names, results)
     elif as_transcript:
-        _print_transcripts(find_runs(runs or [], results), start, end)
+        _print_transcripts(find_runs(names, results), start, end)
     else:
-        folders = find_runs(runs or [], results)
-        hidden = _hidden_failures(runs or [], folders, results)
-        # A page for CI has them in full. A script that reads the JSON of one file still gets a single object.
-        in_full = [run for run in hidden if as_markdown or (as_json and not _shares_file(run, folders))]
+        folders = find_runs(names, results)
+        hidden = _hidden_failures(names, folders, results)
+        in_full: list[Path] = []
+        if as_markdown:  # A page for CI shows every failure.
+            in_full = hidden
+        elif as_json:  # A script that reads the JSON of one file still gets a single object.
+            in_full = [run for run in hidden if not _shares_file(run, folders)]
         for folder in in_full + folders:
             with showing_progress():
                 print_run(read_run(folder), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
@@ -103,8 +107,12 @@ def _hidden_failures(names: list[str], shown: list[Path], results: Path) -> list
 
 
 def _shares_file(run: Path, others: list[Path]) -> bool:
+    """Return whether a run comes from the same experiment file as one of the others."""
     own = read_origin(run)
-    return own is not None and own.file in {origin.file for other in others if (origin := read_origin(other))}
+    if own is None:
+        return False
+    origins = [read_origin(other) for other in others]
+    return any(origin.file == own.file for origin in origins if origin)
 
 
 # Reports on stdout.
@@ -212,8 +220,9 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
                 typer.echo(
                     f"No report of {', '.join(command.errors)}: the last command got no result for it.", err=True
                 )
-            for folder in folders if as_html else ():
-                typer.echo(str(_write_page(folder)))
+            if as_html:
+                for folder in folders:
+                    typer.echo(str(_write_page(folder)))
     finally:  # One damaged run must not cost a CI job the overview of the others.
         only = {folder.parent.name for folder in folders} if runs else None
         if as_html and (index := write_index(results, only)):

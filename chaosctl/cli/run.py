@@ -216,7 +216,8 @@ class _RunPrinter:
 
     @showing_progress()
     def show(self, name: str, folder: Path) -> None:
-        run, console = read_run(folder), full.standard_console()
+        run = read_run(folder)
+        console = full.standard_console()
         has_expected_verdict = run.verdict is not None and run.verdict.as_expected
         is_expected = has_expected_verdict and not run.unmet_baseline
         if self.as_json or self.quiet or self.show_all:
@@ -271,7 +272,8 @@ def _with_baseline_option(plan: Plan) -> Plan:
 def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) -> ExitCode:
     """Save the comparison in a run's folder, and return its exit code. It may take minutes, so a failure skips it."""
     verdict, _metrics = read_results(folder)
-    if verdict is None or (not verdict.as_expected and any(each.result == "fail" for each in verdict.checks.values())):
+    has_failed_check = verdict is not None and any(each.result == "fail" for each in verdict.checks.values())
+    if verdict is None or (has_failed_check and not verdict.as_expected):
         print_notice(f"{saved.name} was not compared with its baseline, because the run has failed.")
         return ExitCode.UNKNOWN
     if not verdict.as_expected:

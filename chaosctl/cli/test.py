@@ -120,11 +120,11 @@ def try_node(
         latency_s=parse_seconds("--latency", latency, "ms"),
         distribution=latency_dist,
         nemeses=_split_commas(nemesis),
-        nemesis_interval_s=parse_seconds("--nemesis-interval", nemesis_interval, "s") if nemesis_interval else None,
+        nemesis_interval_s=_optional_seconds("--nemesis-interval", nemesis_interval),
         clients=_client_count(concurrency, len(names)),
         availability=availability,
-        settle_s=parse_seconds("--settle", settle, "s") if settle else None,
-        recovery_timeout_s=parse_seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
+        settle_s=_optional_seconds("--settle", settle),
+        recovery_timeout_s=_optional_seconds("--recovery-timeout", recovery_timeout),
         consistency_models=[word.strip() for word in consistency_models.split(",")],
         workload_options={key: value for key, value in workload_options.items() if value is not None},
         omitted_operations=_split_commas(without),
@@ -138,7 +138,8 @@ def try_node(
 
     with recorded_command(results, f"test-{workload}") as command:
         for repetition in range(test_count):
-            plan = replace(_plan(text, None if seed is None else seed + repetition), origin=_origin(options, text))
+            run_seed = None if seed is None else seed + repetition
+            plan = replace(_plan(text, run_seed), origin=_origin(options, text))
             result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
             command.add(result.folder)
             print_run(read_run(result.folder), as_json=as_json, show_all=as_json)
@@ -175,6 +176,10 @@ def _node_names(count: int | None, names: str | None) -> list[str]:
     if count is not None:
         return [f"n{number}" for number in range(count)]  # Maelstrom counts from 0 here, but from 1 by default.
     return ["n1", "n2", "n3", "n4", "n5"]
+
+
+def _optional_seconds(option: str, text: str | None) -> float | None:
+    return parse_seconds(option, text, "s") if text else None
 
 
 def _split_commas(text: str) -> list[str]:

@@ -177,7 +177,9 @@ class FaultTable(TableModel):
     @property
     def file_point(self) -> str:
         """The point in its `when`, without a node and a number, if that is a step in the files of a real program."""
-        found = re.search(FILE_POINT, self.when.point or "") if self.when else None
+        if self.when is None:
+            return ""
+        found = re.search(FILE_POINT, self.when.point or "")
         return found[0] if found else ""
 
     def awaits_leaders(self) -> bool:
@@ -186,7 +188,12 @@ class FaultTable(TableModel):
 
     def keys_of_steps(self) -> list[str]:
         """Return those of its keys that only a `stepwise` run obeys."""
-        return ["until"] * self.awaits_leaders() + ["adaptive"] * self.adaptive
+        keys = []
+        if self.awaits_leaders():
+            keys.append("until")
+        if self.adaptive:
+            keys.append("adaptive")
+        return keys
 
     def is_failover(self) -> bool:
         """Return whether it lasts until another node takes over. The runner then decides when it ends."""

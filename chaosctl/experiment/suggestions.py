@@ -154,12 +154,21 @@ def _digits(word: str) -> list[str]:
 
 def _is_typo(word: str, name: str, typos: int) -> bool:
     """Return whether at most so many extra, missing, wrong or swapped letters explain the difference (Damerau)."""
-    if word == name or not typos:
-        return word == name
+    if word == name:
+        return True
+    if typos == 0:
+        return False
     while word[:1] == name[:1]:
         word, name = word[1:], name[1:]
-    rests = [(word[1:], name), (word, name[1:]), (word[1:], name[1:])]
-    if word[:2] == name[:2][::-1]:
+
+    # The first letters differ now. Each kind of typo leaves another pair to compare.
+    rests = [
+        (word[1:], name),  # An extra letter.
+        (word, name[1:]),  # A missing letter.
+        (word[1:], name[1:]),  # A wrong letter.
+    ]
+    are_swapped = word[:2] == name[:2][::-1]
+    if are_swapped:
         rests.append((word[2:], name[2:]))
     return any(_is_typo(*rest, typos=typos - 1) for rest in rests)
 

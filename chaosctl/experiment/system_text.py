@@ -39,15 +39,18 @@ def program_text(command: Sequence[str]) -> str:
     """
     words = list(command)
     if match := _SHELL_WITH_SCRIPT.fullmatch(" ".join(words)):
-        commands = filter(None, map(str.split, _BETWEEN_COMMANDS.split(match["script"])))
-        words = next(reversed(list(commands)), words)  # Those before the last one only prepare it.
-    words = [word for word in words if posixpath.basename(word) != "env" and "=" not in word] or words
+        commands = [text for text in _BETWEEN_COMMANDS.split(match["script"]) if text.strip()]
+        if commands:
+            words = commands[-1].split()  # Those before the last one only prepare it.
+    without_environment = [word for word in words if posixpath.basename(word) != "env" and "=" not in word]
+    words = without_environment or words
 
     program, *arguments = (posixpath.basename(word.strip("\"'")) for word in words)
     shown = list(itertools.takewhile(_NAME.fullmatch, arguments))
     if not shown:  # An interpreter has its own options before the file or module that it runs.
-        pairs = itertools.pairwise(["", *arguments])
-        shown = [word for option, word in pairs if option == "-m" or _FILE_NAME.fullmatch(word)][:1]
+        for previous, word in itertools.pairwise(["", *arguments]):
+            if previous == "-m" or _FILE_NAME.fullmatch(word):
+                return f"{program} {word}"
     return " ".join([program, *shown])
 
 

@@ -89,11 +89,8 @@ class Topology:
 
     def rules_for(self, source: End, dest: End, message_type: str | None = None) -> list[LinkRule]:
         """Return the rules that apply to a message, in order. Without a type, return those that apply to all types."""
-        return [
-            rule
-            for rule in self._rules
-            if rule.message in (None, message_type) and _selects(rule.sources, source) and _selects(rule.dests, dest)
-        ]
+        for_type = [rule for rule in self._rules if rule.message in (None, message_type)]
+        return [rule for rule in for_type if _selects(rule.sources, source) and _selects(rule.dests, dest)]
 
     def round_trips(self, pairs: Iterable[tuple[End, End]], *, by_type: bool = False) -> list[RoundTrip]:
         """Return the round trip between each pair of ends, or only that of `network.latency` if none can differ.
@@ -104,7 +101,9 @@ class Topology:
         timed_rules = [rule for rule in self._rules if rule.latency]
         if not timed_rules:
             return [usual]
-        types = {None, *(rule.message for rule in timed_rules if by_type)}
+        types: set[str | None] = {None}
+        if by_type:
+            types.update(rule.message for rule in timed_rules)
 
         round_trips = []
         for one, other in pairs:

@@ -81,7 +81,7 @@ class Fault(FaultTable):
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
         """Return a copy that leaves nothing to chance: it has the nodes and the length that one occurrence had."""
         target = chosen_nodes(self.target, hit.targets, regions)
-        return self.model_copy(update={"target": target, "duration": self.duration and length})
+        return self.model_copy(update={"target": target, "duration": length if self.duration else None})
 
     # What reports say.
 

@@ -100,8 +100,12 @@ class LinkFault(Fault):
         It does if it names only clients at one end. It also does if it selects messages, because chaosctl sees no
         single messages between the nodes.
         """
-        ends = [end for end in (self.source, self.dest) if end is not None]
-        return self.selects_messages or any(all(map(means_clients, target_names(end))) for end in ends)
+        if self.selects_messages:
+            return True
+        for end in (self.source, self.dest):
+            if end is not None and all(means_clients(name) for name in target_names(end)):
+                return True
+        return False
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -187,7 +191,8 @@ class LinkFault(Fault):
         raise NotImplementedError
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        source, dest = chosen_nodes(self.source, hit.sources, regions), chosen_nodes(self.dest, hit.dests, regions)
+        source = chosen_nodes(self.source, hit.sources, regions)
+        dest = chosen_nodes(self.dest, hit.dests, regions)
         return super().fixed_to(hit, length, regions).model_copy(update={"source": source, "dest": dest})
 
     def clause(self, hit: Hit, names: Names) -> str:
@@ -242,13 +247,20 @@ class LinkFault(Fault):
         message_type = hit.label or self.message_type
         noun = f'"{message_type}" message' if message_type else "message"
         count = self.message_limit()
-        messages = f"one {noun}" if count == 1 else f"{count or ''} {noun}s".lstrip()
+        if not count:
+            messages = f"{noun}s"
+        elif count == 1:
+            messages = f"one {noun}"
+        else:
+            messages = f"{count} {noun}s"
         return f"{self.share() * 100:g} % of the {messages}" if self.share() < 1 else messages
 
     def _select_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
         """Apply the fault to a single message. The occurrence ends at once, or for a delay when that is over."""
         occurrence.targets = sort_nodes((message.source, message.dest), control)
-        occurrence.sources, occurrence.dests, occurrence.label = [message.source], [message.dest], message.label
+        occurrence.sources = [message.source]
+        occurrence.dests = [message.dest]
+        occurrence.label = message.label
 
         effect = Effect.on_message(message)
         self.impose(effect)
@@ -266,7 +278,9 @@ class LinkFault(Fault):
         regions = named_regions(target, control)
         occurrence.regions = regions
         ends = frozenset(occurrence.targets + regions)
-        return (lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)) if ends else None
+        if not ends:
+            return None
+        return lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)
 
     def _select_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
@@ -324,7 +338,8 @@ class Delay(LinkFault):
         fault = super().written_out(node_count)
         if self.jitter is None or self.amount is None or self.latency is not None:
             return fault
-        if not self.jitter <= self.amount.low == self.amount.high:
+        is_fixed = self.amount.low == self.amount.high
+        if not is_fixed or self.jitter > self.amount.low:
             return fault
         low, high = round(self.amount.low - self.jitter, 9), round(self.amount.low + self.jitter, 9)
         latency = Uniform.model_construct(min=low, max=high)
@@ -498,7 +513,8 @@ class Reset(LinkFault):
         return self.probability
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return f"connections{self.link_phrase(hit, names)} are reset{' at random' if self.probability < 1 else ''}"
+        effect = "reset at random" if self.probability < 1 else "reset"
+        return f"connections{self.link_phrase(hit, names)} are {effect}"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "connection reset"
@@ -586,8 +602,10 @@ class Bandwidth(LinkFault):
 
 def _name_in_match(name: str | None, names: Names) -> str:
     """Name an end of `match`. A role is not replaced by a node, because the node that has it can change meanwhile."""
-    if name is None or name in names.all_nodes:
-        return name or ""
+    if name is None:
+        return ""
+    if name in names.all_nodes:
+        return name
     return "the leader" if name == "leader" else f"{name} nodes"
 
 

@@ -207,9 +207,8 @@ class Crash(NodeFault):
             nodes.restart(node, occurrence)
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        return (
-            super().fixed_to(hit, length, regions).model_copy(update={"restart_after": self.restart_after and length})
-        )
+        restart_after = length if self.restart_after else None
+        return super().fixed_to(hit, length, regions).model_copy(update={"restart_after": restart_after})
 
     def clause(self, hit: Hit, names: Names) -> str:
         crash = "crashes" if len(hit.targets) == 1 else "crash"
@@ -383,9 +382,11 @@ class Clock(NodeFault):
         are = is_or_are(hit.targets)
         errors = []
         if self.offset:
-            errors.append(f"{are} {abs(self.offset):g} s {'ahead' if self.offset > 0 else 'behind'}")
+            direction = "ahead" if self.offset > 0 else "behind"
+            errors.append(f"{are} {abs(self.offset):g} s {direction}")
         if self.drift:
-            errors.append(f"{are} {abs(self.drift) * 100:g} % {'fast' if self.drift > 0 else 'slow'}")
+            speed = "fast" if self.drift > 0 else "slow"
+            errors.append(f"{are} {abs(self.drift) * 100:g} % {speed}")
         return f"the {plural(len(hit.targets), 'clock')} of {names.of(hit.targets)} {' and '.join(errors)}"
 
 
@@ -490,7 +491,8 @@ class Disconnect(NodeFault):
             nodes.repair(node_of(server), occurrence, messages.Disconnect(heal=True))
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return f"{names.of(hit.targets)} {'loses its' if len(hit.targets) == 1 else 'lose their'} connections"
+        lose_their = "loses its" if len(hit.targets) == 1 else "lose their"
+        return f"{names.of(hit.targets)} {lose_their} connections"
 
 
 class Operator(NodeFault):

@@ -9,7 +9,7 @@ Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` 
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import pairwise, permutations, product
+from itertools import chain, pairwise, permutations, product
 from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
@@ -123,7 +123,9 @@ class Partition(Fault):
         if self.groups is None and self.shape is None:
             yield Contradiction("", 'a partition needs either `groups` or a `shape`, such as "isolate".')
         has_ends = self.source is not None or self.dest is not None
-        if has_ends != (self.shape == "one-way") and self.shape != "link":
+        lacks_ends = self.shape == "one-way" and not has_ends
+        has_unused_ends = has_ends and self.shape not in ("one-way", "link")
+        if lacks_ends or has_unused_ends:
             yield Contradiction(
                 "", 'shape = "one-way" needs `from`, `to` or both. Only shape = "link" has these keys too.'
             )
@@ -170,12 +172,14 @@ class Partition(Fault):
         return None if layout.cuts else "it had no link to block"
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        senders, receivers = ({link[end] for link in hit.cuts} for end in (0, 1))
+        senders = {source for source, _ in hit.cuts}
+        receivers = {dest for _, dest in hit.cuts}
         keys: dict[str, object] = {
             "source": chosen_nodes(self.source, hit.sources or sorted(senders), regions),
             "dest": chosen_nodes(self.dest, hit.dests or sorted(receivers), regions),
         }
-        if self.groups and hit.groups and not any(entry in regions for group in self.groups for entry in group):
+        names_a_region = any(entry in regions for entry in chain.from_iterable(self.groups or []))
+        if self.groups and hit.groups and not names_a_region:
             keys["groups"] = [list(group) for group in hit.groups]
         return super().fixed_to(hit, length, regions).model_copy(update=keys)
 
@@ -203,7 +207,8 @@ class Partition(Fault):
             return f"{subject} {_split_phrase(groups, names)}"
         if self.shape == "one-way" and hit.cuts:
             return f"one-way {subject} blocks all messages{_direction_phrase(hit.cuts, names)}"
-        return f"{subject} blocks {len({frozenset(link) for link in hit.cuts})} links"
+        undirected_links = {frozenset(link) for link in hit.cuts}
+        return f"{subject} blocks {len(undirected_links)} links"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "blocked"
@@ -265,8 +270,9 @@ class Partition(Fault):
 def _client_regions_at(end: Target, other_end: Target, control: Control) -> list[str]:
     """Return the `client_regions` at one end of a partition: those that it names, and with "rest" or "all" others."""
     entries, other_entries = target_entries(end), target_entries(other_end)
-    takes_unnamed = "rest" in entries or "all" in entries
-    return [each for each in control.client_regions if each in entries or (takes_unnamed and each not in other_entries)]
+    if "rest" in entries or "all" in entries:
+        return [region for region in control.client_regions if region in entries or region not in other_entries]
+    return [region for region in control.client_regions if region in entries]
 
 
 # Validation.
@@ -320,14 +326,16 @@ def _repeated_word_error(scope: Scope, word: str, first_group: int, group: int) 
 
 def cuts_between(groups: Sequence[Sequence[str]]) -> list[Cut]:
     """Block the links between nodes that share no group."""
-    nodes = list(dict.fromkeys(node for group in groups for node in group))
-    open_links = {(source, dest) for group in groups for source in group for dest in group}
-    return [(source, dest) for source in nodes for dest in nodes if (source, dest) not in open_links]
+    nodes = list(dict.fromkeys(chain.from_iterable(groups)))
+    open_links: set[tuple[str, str]] = set()
+    for group in groups:
+        open_links.update(product(group, group))
+    return [link for link in product(nodes, nodes) if link not in open_links]
 
 
 def one_way_cuts(sources: Iterable[str], dests: Sequence[str]) -> list[Cut]:
     """Block the links from `sources` to `dests`, but not the reverse."""
-    return [(source, dest) for source in sources for dest in dests if source != dest]
+    return [(source, dest) for source, dest in product(sources, dests) if source != dest]
 
 
 def bridge_cuts(centre: str, others: Sequence[str]) -> list[Cut]:
@@ -404,7 +412,8 @@ def _cut_off_from_maelstrom_services(layout: _Layout) -> frozenset[str]:
     if not layout.sides or names_a_service:
         return frozenset()
     largest = max(reversed(layout.sides), key=len)  # Of equal groups, the last one.
-    return frozenset(node for side in layout.sides if side is not largest for node in side)
+    other_sides = [side for side in layout.sides if side is not largest]
+    return frozenset(chain.from_iterable(other_sides))
 
 
 def _shuffled(nodes: list[str], control: Control) -> list[str]:
@@ -434,8 +443,11 @@ def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> 
     """
     sides: dict[frozenset[str], list[str]] = {}  # By the nodes that they cannot reach.
     for node in Names(all_nodes).in_order({node for link in blocked for node in link}):
-        sides.setdefault(frozenset(dest for source, dest in blocked if source == node), []).append(node)
-    crossing = {link for left, right in permutations(sides.values(), 2) for link in product(left, right)}
+        unreachable = frozenset(dest for source, dest in blocked if source == node)
+        sides.setdefault(unreachable, []).append(node)
+    crossing: set[Cut] = set()
+    for left, right in permutations(sides.values(), 2):
+        crossing.update(product(left, right))
     return list(sides.values()) if set(blocked) == crossing else []
 
 
@@ -444,8 +456,8 @@ def _direction_phrase(cuts: list[list[str]], names: Names) -> str:
     senders = names.in_order({source for source, _ in cuts})
     receivers = names.in_order({dest for _, dest in cuts})
     involves_all = set(names.all_nodes) <= {*senders, *receivers}
-    is_from_all_others = involves_all and len(receivers) == 1 < len(senders)
-    is_to_all_others = involves_all and len(senders) == 1 < len(receivers)
+    is_from_all_others = involves_all and len(receivers) == 1 and len(senders) > 1
+    is_to_all_others = involves_all and len(senders) == 1 and len(receivers) > 1
     source = "" if is_from_all_others else f" from {names.of(senders)}"
     dest = "" if is_to_all_others else f" to {names.of(receivers)}"
     return source + dest

@@ -20,6 +20,7 @@ from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import Hold
 from chaosctl.faults.occurrence import Occurrence
+from chaosctl.faults.row import MissedStart
 from chaosctl.faults.triggers import Trigger
 from chaosctl.support.units import END_OF_TIME, to_ns
 
@@ -48,7 +49,7 @@ class PlannedFault(msgspec.Struct, eq=False):
     """Number of occurrences that are in effect now."""
     occurrence_count: int = 0
     """Number of occurrences so far."""
-    why_not_started: str = ""
+    missed_start: MissedStart = MissedStart("")
     """The reason to report if the fault never happens."""
 
 

@@ -3,7 +3,7 @@
 A row holds the fault itself, with its type. So checks and reports ask the fault what it declares, or test its class.
 """
 
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from pydantic import ValidationError
 
@@ -26,12 +26,13 @@ FaultPhase = Literal["armed", "applied", "healed", "never"]
 - `never`: it did not start at all.
 """
 
-# Parts of the `why` of a row "never". The verdict chooses its advice by them, also for stored runs.
-TOO_FEW_MATCHED = "but only"
-NONE_MATCHED = "none matched"
-POINT_NOT_REACHED = "its point was never reached"
-PASSES_COUNT_FROM_ZERO = "Passes count from time 0"
-FOLLOWS_FAULT = "it follows"
+
+class MissedStart(NamedTuple):
+    """Why a fault has not started, and what would start it. Neither has a full stop."""
+
+    why: str
+    advice: str = ""
+    """Empty if another time or target would do."""
 
 
 class FaultRow(Hit, kw_only=True):
@@ -51,6 +52,8 @@ class FaultRow(Hit, kw_only=True):
     """In a healed row, whether chaosctl ended the fault only because `duration` was over. The file had no such end."""
     why: str = ""
     """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
+    advice: str = ""
+    """How to start a fault that never started, if that takes more than another time or target."""
     stall_ns: int = 0
     """In an armed row, for how long the node will stall. It ends the stall by itself, even if the fault has ended."""
 
@@ -60,13 +63,16 @@ class FaultRow(Hit, kw_only=True):
     @property
     def onset_ns(self) -> int:
         """When clients could first feel an applied fault. A real program is held at its point before it is killed."""
-        return self.time - to_ns(HOLD_S) * bool(self.point and self.fault.file_point)
+        if self.point and self.fault.file_point:
+            return self.time - to_ns(HOLD_S)
+        return self.time
 
     @property
     def resume_ns(self) -> int:
         """When an applied pause with `head_start` frees its nodes, unless it is healed first. Otherwise END_OF_TIME."""
-        fault = self.fault
-        return self.time + to_ns(fault.paused_s) if isinstance(fault, Pause) and fault.head_start else END_OF_TIME
+        if isinstance(self.fault, Pause) and self.fault.head_start:
+            return self.time + to_ns(self.fault.paused_s)
+        return END_OF_TIME
 
     @property
     def is_crash_start(self) -> bool:
@@ -77,7 +83,9 @@ class FaultRow(Hit, kw_only=True):
     def trigger(self) -> str:
         """In an applied row, the type of the message or the name of the event that started the fault, or ""."""
         when = self.fault.when
-        return when.message or when.event or "" if when and self.fired_by else ""
+        if when is None or not self.fired_by:
+            return ""
+        return when.message or when.event or ""
 
     @property
     def met_no_traffic(self) -> bool:

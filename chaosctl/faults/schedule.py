@@ -31,11 +31,9 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
 from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
 from chaosctl.faults.row import (
-    FOLLOWS_FAULT,
-    PASSES_COUNT_FROM_ZERO,
-    POINT_NOT_REACHED,
     FaultPhase,
     FaultRow,
+    MissedStart,
     as_recorded,
 )
 from chaosctl.faults.targets import resolve_target
@@ -83,7 +81,10 @@ class Schedule:
         self._planned = plan_faults(self._faults, self._control.random, self._load_ns)
         for planned in self._planned:
             # This reason stays only if the fault is never scheduled: `_schedule` replaces it.
-            planned.why_not_started = f'{FOLLOWS_FAULT} "{planned.fault.after}", which did not end'
+            planned.missed_start = MissedStart(
+                f'it follows "{planned.fault.after}", which did not end',
+                "Let that fault end earlier, or raise duration",
+            )
             if planned.fault.after is None:
                 self._schedule(planned, 0)
 
@@ -137,11 +138,15 @@ class Schedule:
             if is_early or not occurrence.acting:  # Nothing can undo an action, so the runner waits for it.
                 self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
         for planned in self._planned:
-            if not planned.occurrence_count:
-                why = self._armed[planned].why_not_fired() if planned in self._armed else planned.why_not_started
-                self._log(
-                    planned, next(self._occurrence_numbers), "never", why="the run ended early" if is_early else why
-                )
+            if planned.occurrence_count:
+                continue
+            if is_early:
+                missed = MissedStart("the run ended early")
+            elif planned in self._armed:
+                missed = self._armed[planned].why_not_fired()
+            else:
+                missed = planned.missed_start
+            self._log(planned, next(self._occurrence_numbers), "never", why=missed.why, advice=missed.advice)
         self._armed.clear()
         self._without_target.clear()
 
@@ -167,10 +172,10 @@ class Schedule:
         return planned
 
     def withdraw(self, planned: PlannedFault) -> None:
-        """Stop waiting for a fault's trigger or target. If it has not started, `planned.why_not_started` says why."""
+        """Stop waiting for a fault's trigger or target. If it has not started, `planned.missed_start` says why."""
         self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
         if planned in self._armed:
-            planned.why_not_started = self._armed.pop(planned).why_not_fired()
+            planned.missed_start = self._armed.pop(planned).why_not_fired()
         if any(occurrence.planned is planned for occurrence in self._left_to_nodes.values()):
             self._control.disarm()
             planned.has_timer = True  # Nobody else would end it, if a node has just reached its point after all.
@@ -205,7 +210,7 @@ class Schedule:
     def _schedule(self, planned: PlannedFault, origin_ns: int) -> None:
         """Schedule a fault's first window, or the arming of its trigger. Its times count from `origin_ns`."""
         planned.has_origin_passed = True
-        planned.why_not_started = "the workload ended first"
+        planned.missed_start = MissedStart("the workload ended first")
         if planned.fault.when is None:
             self._set_window_timer(planned, origin_ns)
         else:
@@ -276,12 +281,13 @@ class Schedule:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
     def _apply_or_wait(self, occurrence: ScheduledOccurrence) -> None:
-        fault, nodes = occurrence.planned.fault, self._control.nodes
+        fault = occurrence.planned.fault
         if fault.target == EACH:
+            nodes = self._control.nodes
             fault = fault.model_copy(update={"target": nodes[occurrence.window.turn % len(nodes)]})
         why_no_target = fault.choose_target(occurrence, self._control)
         if why_no_target is not None:
-            occurrence.planned.why_not_started = why_no_target
+            occurrence.planned.missed_start = MissedStart(why_no_target)
             occurrence.due_ns = None
             if occurrence not in self._without_target:
                 self._without_target.append(occurrence)
@@ -294,7 +300,8 @@ class Schedule:
         """Give up a window in which there was no target."""
         if occurrence in self._without_target:
             self._without_target.remove(occurrence)
-            occurrence.planned.why_not_started += " while it was due"
+            why_no_target = occurrence.planned.missed_start.why
+            occurrence.planned.missed_start = MissedStart(f"{why_no_target} while it was due")
             self._schedule_followers(occurrence.planned)
 
     # Applying and ending occurrences.
@@ -344,8 +351,9 @@ class Schedule:
         now_ns = self._control.now_ns()
         end_ns = occurrence.end_time_ns(now_ns)
         if end_ns is not None and occurrence.planned.has_timer and occurrence.planned.hold is None:
-            # A late start must not turn an end that the file puts at the end of the workload into one of ours.
-            occurrence.planned_end_ns = end_ns - (0 if occurrence.due_ns is None else now_ns - occurrence.due_ns)
+            # A fault that is to end with the workload must not count as cut short only because its timer was late.
+            lateness_ns = 0 if occurrence.due_ns is None else now_ns - occurrence.due_ns
+            occurrence.planned_end_ns = end_ns - lateness_ns
             self._control.call_at(end_ns, partial(self._end, occurrence))
 
     def _end(self, occurrence: ScheduledOccurrence) -> None:
@@ -413,10 +421,11 @@ class Schedule:
         for node in nodes:
             self._arm_to_act(planned, point, node)
         planned.windows.clear()
-        planned.why_not_started = POINT_NOT_REACHED
+        planned.missed_start = MissedStart("its point was never reached", "Change its `when`")
         if (planned.fault.at or planned.fault.after) and not planned.fault.file_point:
-            planned.why_not_started = (
-                f"pass number {point.nth} of its point did not come after the fault was due. {PASSES_COUNT_FROM_ZERO}"
+            planned.missed_start = MissedStart(
+                f"pass number {point.nth} of its point did not come after the fault was due. Passes count from time 0",
+                "Use when.nth alone, without `at` or `after`",
             )
 
     def _arm_to_act(self, planned: PlannedFault, point: TriggerPoint, node: str) -> None:

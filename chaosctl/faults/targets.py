@@ -111,9 +111,9 @@ def is_among(name: str, ends: frozenset[str], control: Control) -> bool:
         return True
     if not is_client(name):
         return False
-    home = control.home(name) if control.regions else None
     if "clients" in ends:
         return True
+    home = control.home(name) if control.regions else None
     return any(home in (region, *nodes) for region, nodes in control.regions.items() if region in ends)
 
 
@@ -214,7 +214,8 @@ def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
     if keyword == STANDBY:
         # No leader is needed, so that an operator can promote it. The last node is the one that stands by at first.
         waiting = set(control.live()).intersection(candidates).difference(control.leaders())
-        return [node for node in control.failover_group if node in waiting][-1:]
+        standbys = [node for node in control.failover_group if node in waiting]
+        return [standbys[-1]] if standbys else []
     if keyword == FOLLOWER:
         candidates = [node for node in _followers(control) if node in candidates]
         count = 1

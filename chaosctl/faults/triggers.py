@@ -26,7 +26,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels, has_label
 from chaosctl.faults.network.link import LinkEnds
-from chaosctl.faults.row import NONE_MATCHED, TOO_FEW_MATCHED
+from chaosctl.faults.row import MissedStart
 from chaosctl.faults.targets import asks_for_leader, name_matcher, resolve_target, sort_nodes
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
@@ -83,14 +83,19 @@ class Trigger:
         self._match_counts[None] += 1
         return True
 
-    def why_not_fired(self) -> str:
+    def why_not_fired(self) -> MissedStart:
         """Explain why the trigger has not fired, for the report."""
         # If each link or request has its own count, report the one that came closest to `nth`.
         best_count = max(self._match_counts.values(), default=0)
-        matches = f"{TOO_FEW_MATCHED} {best_count} matched" if best_count else f"but {NONE_MATCHED}"
-        reason = f"it waits for {self._describe_wanted()}, {matches}"
-        hint = self._seen_labels.hint(self.when.message)
-        return f"{reason}. {hint}" if hint else reason
+        if best_count:
+            why = f"it waits for {self._describe_wanted()}, but only {best_count} matched"
+            advice = "Lower when.nth, or raise duration"
+        else:
+            why = f"it waits for {self._describe_wanted()}, but none matched"
+            advice = "Change its `when`"
+        if hint := self._seen_labels.hint(self.when.message):
+            why += f". {hint}"
+        return MissedStart(why, advice)
 
     def _describe_wanted(self) -> str:
         """Return a phrase such as `"vote" message number 3 from n1`."""
@@ -170,7 +175,8 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
     # `EVERY_POINT` ("*") matches whichever points a node passes next, so almost no time goes by. A target such as
     # "leader" can therefore be resolved now.
     # The adapter of a real program cannot report a point in time, so the same holds for its points.
-    if (point.name == EVERY_POINT or (fault.file_point and point.node is None)) and fault.target is not None:
+    resolves_now = point.name == EVERY_POINT or (fault.file_point and point.node is None)
+    if resolves_now and fault.target is not None:
         return resolve_target(fault.target, control)
     if asks_for_leader(point.node, control) or asks_for_leader(fault.target, control):
         return []  # Another node may lead by the time the point is reached.

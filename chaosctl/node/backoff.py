@@ -43,7 +43,8 @@ class Backoff:
 
     async def sleep_before(self, deadline: float) -> bool:
         """Sleep until the next try and return True, or until an earlier time on the role's clock and return False."""
-        wait, remaining = self.next_wait(), deadline - self._role.now()
+        wait = self.next_wait()
+        remaining = deadline - self._role.now()
         await self._role.sleep(min(wait, remaining))
         return wait < remaining and self._role.now() < deadline  # A paused node wakes up late.
 
@@ -58,7 +59,8 @@ class Backoff:
         try:
             return await self._role.rpc(dest, body, timer, answer)
         except RpcError as error:
-            self._remaining = 0.0 if error.timer is timer else timer.seconds
+            has_waited = error.timer is timer
+            self._remaining = 0.0 if has_waited else timer.seconds
             raise
 
     def is_due(self, elapsed: float) -> bool:
@@ -66,7 +68,9 @@ class Backoff:
 
         `elapsed` is that interval in seconds, and the first call comes after the first try.
         """
-        self._remaining = (self._remaining or self.next_wait()) - elapsed
+        if not self._remaining:
+            self._remaining = self.next_wait()
+        self._remaining -= elapsed
         if self._remaining < elapsed / 2:  # The next look would be further from the end of the wait.
             self._remaining = 0.0
         return not self._remaining

@@ -20,7 +20,7 @@ class Played(NamedTuple):
     tables: TablesByName
     final_tables: TablesByName
     """What they will hold once all faults have healed. That tells lost data from data that is on its way. It is empty
-    unless the game would fail, so no harm that is read from it can stand beside a pass."""
+    unless the game would fail, so that a game which passes never reports lost data."""
 
     def reported(self, event: str) -> list[dict[str, Any]]:
         """Return the fields of each event with this name, with its `node` and its `time`."""
@@ -32,7 +32,7 @@ class Played(NamedTuple):
 
 
 class CardLine(NamedTuple):
-    """A sentence on the clients' card, which holds what they were told against the data of the nodes."""
+    """A sentence on the clients' card, which compares what they were told with the data of the nodes."""
 
     text: str
     is_harm: bool = False
@@ -51,7 +51,7 @@ class Challenge(NamedTuple):
 
 
 class Remedy(NamedTuple):
-    """Another design that meets the same moves. It may also be a broken variant, which shows what a safeguard does."""
+    """Another design on which to replay the same moves, or a broken variant that shows what a safeguard does."""
 
     settings: Sequence[str]
     """Written as for `--set`."""

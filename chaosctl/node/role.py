@@ -123,14 +123,13 @@ class Role(Generic[OptionsT_co]):
         Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. Pass a `timer`
         if a client may get that error.
         """
-        return await self._calls.rpc(
-            dest, body, timeout if isinstance(timeout, TimerSetting) else TimerSetting("", timeout), answer
-        )
+        timer = timeout if isinstance(timeout, TimerSetting) else TimerSetting("", timeout)
+        return await self._calls.rpc(dest, body, timer, answer)
 
     def timer(self, option: str, times: float = 1) -> TimerSetting:
-        """Return the time of an option, or a multiple, with its name: the timeout of an `rpc`, or an error's `timer`.
+        """Return the duration of an option, multiplied by `times`, together with the option's name.
 
-        Reports then say which option made operations fail.
+        Use it as the timeout of an `rpc` or as an error's `timer`. Reports then say which option made operations fail.
         """
         return TimerSetting(option, times * getattr(self.options, option))
 

@@ -45,7 +45,7 @@ class Table(StoredShape, frozen=True):
 
 
 class Log(StoredShape, frozen=True):
-    """The entries under a prefix, whose keys end in their index. The logs of all nodes are aligned by that."""
+    """The entries under a prefix, whose keys end in their index. The logs of all nodes are aligned by index."""
 
     term: Callable[[Any], int] = lambda _entry: 0
     """Returns the term of an entry, which gives it its colour."""
@@ -54,7 +54,7 @@ class Log(StoredShape, frozen=True):
     term_name: Callable[[Any], str] | None = None
     """Returns what the protocol calls the term of an entry, if that is not "term 3"."""
     first_index: int = 1
-    """That of the first entry. The page counts from 1."""
+    """The index in the key of the first entry. The page shows that entry as number 1."""
 
 
 class Countdown(Shape, frozen=True):

@@ -66,7 +66,10 @@ class Tables:
         """Return the rows whose keys start with `prefix`."""
         # A prefix with a slash names its table. One without, such as "in", may match the keys of several tables.
         tables = [self._tables[_table_of(prefix)]] if "/" in prefix else list(self._tables.values())
-        return {key: value for rows in tables for key, value in rows.items() if key.startswith(prefix)}
+        found: dict[str, bytes] = {}
+        for rows in tables:
+            found |= {key: value for key, value in rows.items() if key.startswith(prefix)}
+        return found
 
     def cursor(self, table: str) -> Cursor:
         """Return the position after the last change of a table. The first call starts the recording of its changes."""

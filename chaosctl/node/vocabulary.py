@@ -67,6 +67,7 @@ def captions(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, str
 
 def classes_by_name(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, type[Tagged]]:
     """Return the messages or the events of these roles, sorted. A subclass replaces a base with the same name."""
+    # A subclass has a longer `__mro__`, so it comes after its base.
     classes = sorted(_reachable_subclasses(roles, base), key=lambda each: (tag_of(each), len(each.__mro__), str(each)))
     return {tag_of(each): each for each in classes}
 
@@ -84,9 +85,7 @@ def disk_points(*roles: type[Role]) -> tuple[str, ...]:
             case ast.Attribute(value=ast.Name(id="self")):
                 continue  # The role's own method, such as a proposer's `prepare`.
             case ast.Attribute(attr=method) if method in POINT_POSITIONS:
-                by_keyword = [keyword.value for keyword in call.keywords if keyword.arg == "point"]
-                given = by_keyword or call.args[POINT_POSITIONS[method] :]
-                points.update(_string_literals(given[0]) if given else [method.replace("_", "-")])
+                points.update(_points_of(call, method))
     return tuple(sorted(points))
 
 
@@ -107,11 +106,22 @@ def _calls_by_definition(module: ModuleType) -> dict[str, list[ast.Call]]:
     loader = module.__loader__
     source = loader.get_source(module.__name__) if isinstance(loader, SourceFileLoader) else None
     body = ast.parse(source or inspect.getsource(module)).body
-    return {
-        definition.name: [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
-        for definition in body
-        if isinstance(definition, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
-    }
+    calls = {}
+    for definition in body:
+        if isinstance(definition, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
+            calls[definition.name] = [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
+    return calls
+
+
+def _points_of(call: ast.Call, method: str) -> list[str]:
+    """Return the names that a call of a storage method may give its `point`: by keyword, by position or by default."""
+    for keyword in call.keywords:
+        if keyword.arg == "point":
+            return list(_string_literals(keyword.value))
+    position = POINT_POSITIONS[method]
+    if position < len(call.args):
+        return list(_string_literals(call.args[position]))
+    return [method.replace("_", "-")]
 
 
 def _string_literals(value: ast.expr) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """The clients' cards of `chaosctl play` that several patterns share: one for keys, and one for accounts."""
 
 from collections.abc import Iterator
+from typing import Any
 
 from chaosctl.node.challenge import CardLine, Played, TablesByName
 
@@ -9,16 +10,17 @@ def confirmed_writes(played: Played) -> Iterator[CardLine]:
     """Yield a read that was stale, and which nodes have the newest confirmed write of each key."""
     yield from _stale_read(played)
     writes = [call for call in played.calls if call.invoked.f in ("write", "cas") and call.outcome != "fail"]
-    newest_by_key = {call.invoked.value[0]: call for call in played.confirmed("write")}
+    newest_by_key = {_key_of(call): call for call in played.confirmed("write")}
     for key, newest in newest_by_key.items():
-        row, value = f"key {key}", str(newest.invoked.value[1])
+        row = f"key {key}"
+        value = str(_value_of(newest))
         told = f"Confirmed: {row} = {value}"
         holders = _holders(played.tables, row, value)
         if holders:
             yield CardLine(f"{told}. It is on {', '.join(holders)}.")
             continue
 
-        others = [call for call in writes if call.invoked.value[0] == key and call is not newest]
+        others = [call for call in writes if _key_of(call) == key and call is not newest]
         is_last = all(call.outcome == "ok" and call.ended_ns < newest.invoked.time for call in others)
         if not is_last:
             yield CardLine(f"{told}, while another write was under way.")
@@ -33,6 +35,7 @@ def sum_of_accounts(played: Played) -> Iterator[CardLine]:
     opening = sum(played.options.opening_balances().values())
     held = _sum_of_balances(played.tables)
     held_in_the_end = _sum_of_balances(played.final_tables) if played.final_tables else opening
+    # Money counts as created or lost only if the sum is wrong both now and after all faults have healed.
     created = min(held, held_in_the_end) - opening
     lost = opening - max(held, held_in_the_end)
     if created > 0:
@@ -52,17 +55,24 @@ def _stale_read(played: Played) -> Iterator[CardLine]:
     reads = played.confirmed("read")
     if not reads or not played.final_tables:
         return
-    key, value = reads[-1].result
-    writes = [call for call in played.confirmed("write") if call.invoked.value[0] == key]
-    written_ns = {None: 0} | {call.invoked.value[1]: call.ended_ns for call in writes}
+    read = reads[-1]
+    key, value = read.result
+    writes = [call for call in played.confirmed("write") if _key_of(call) == key]
+    written_ns = {None: 0} | {_value_of(call): call.ended_ns for call in writes}  # Each key begins as None.
     if value not in written_ns:
         return
     for write in reversed(writes):
-        if written_ns[value] < write.invoked.time and write.ended_ns < reads[-1].invoked.time:
-            yield CardLine(
-                f"The read at {reads[-1].node} has missed key {key} = {write.invoked.value[1]}.", is_harm=True
-            )
+        if written_ns[value] < write.invoked.time and write.ended_ns < read.invoked.time:
+            yield CardLine(f"The read at {read.node} has missed key {key} = {_value_of(write)}.", is_harm=True)
             return
+
+
+def _key_of(write: Any) -> Any:
+    return write.invoked.value[0]
+
+
+def _value_of(write: Any) -> Any:
+    return write.invoked.value[1]
 
 
 def _holders(tables: TablesByName, row: str, value: str) -> list[str]:

@@ -74,7 +74,7 @@ class Holding(NamedTuple):
 
 
 class Holdings:
-    """Those of all nodes of one simulation, from `begin` on. Another thread may call `at` meanwhile."""
+    """What each node of one simulation holds over time, from `begin` on. Another thread may call `at` meanwhile."""
 
     def __init__(self) -> None:
         self.is_watching = False
@@ -92,11 +92,13 @@ class Holdings:
             observer.look()
 
     def at(self, time_ns: int) -> dict[str, Holding]:
-        return {
-            node: holdings[position - 1]
-            for node, holdings in list(self._by_node.items())
-            if (position := bisect_right(holdings, time_ns, key=attrgetter("time_ns")))
-        }
+        """Return what each node holds at this time. A node that was not observed by then is left out."""
+        latest = {}
+        for node, holdings in list(self._by_node.items()):
+            position = bisect_right(holdings, time_ns, key=attrgetter("time_ns"))
+            if position > 0:
+                latest[node] = holdings[position - 1]
+        return latest
 
 
 def observed(plan: Plan, holdings: Holdings) -> Plan:
@@ -112,6 +114,17 @@ class _KeptItem(NamedTuple):
     item: Item
     locked: set[str]
     committed: Container[int]
+
+
+class _PatternWait(NamedTuple):
+    """A timer on which the pattern's code waits, with the `methods` on the stack of its task, from the outermost."""
+
+    methods: list[CodeType]
+    start_ns: int
+    seconds: float
+
+    def as_timeout(self, name: str) -> RunningTimeout:
+        return RunningTimeout(name, self.start_ns, self.start_ns + to_ns(self.seconds))
 
 
 class NodeObserver:
@@ -130,29 +143,35 @@ class NodeObserver:
         self._deadlines: dict[str, RunningTimeout] = {}
 
     def saw_timer(self, timer: Timer) -> None:
+        """Note when a timer starts, and from time to time forget the timers that have ended."""
         if len(self._starts_ns) > 2 * len(self._host.scheduler.timers) + MAX_ITEMS:  # Most have ended.
             self._starts_ns = {each: self._starts_ns[each] for each in self._host.scheduler.timers}
         self._starts_ns[timer] = self._host.now_ns()
 
     def look(self) -> None:
+        """Record what the node holds now, if that has changed."""
         if self._has_failed or not (self._owner.is_watching and self._node.has_started):
             return
         try:
             with converting_errors():
                 items, timeouts = self._read()
         except ChaosctlError as bug:  # A mistake in a picture must not change the game.
-            items, timeouts = [plain_item("cannot be shown", str(bug), max_chars=200)], []
+            items = [plain_item("cannot be shown", str(bug), max_chars=200)]
+            timeouts = []
             self._has_failed = True
-        if not self._holdings or self._holdings[-1][1:] != (items, timeouts):
+        last = self._holdings[-1] if self._holdings else None
+        if last is None or last.items != items or last.timeouts != timeouts:
             self._holdings.append(Holding(self._host.now_ns(), items, timeouts))
 
     def _read(self) -> tuple[list[Item], list[RunningTimeout]]:
         items: list[Item] = []
         countdowns: dict[str, Countdown] = {}
-        is_down, disk = self._host.has_exited, self._host.disk.durable
+        is_down = self._host.has_exited
+        disk = self._host.disk.durable
         memory = disk if is_down else self._node.incarnation.store.memory
         if (memory, disk) != self._contents:
-            self._contents, self._stored = (dict(memory), dict(disk)), {}
+            self._contents = (dict(memory), dict(disk))
+            self._stored = {}
 
         for role_name, role in self._node.roles.items():
             assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
@@ -162,36 +181,41 @@ class NodeObserver:
                     committed = value.committed if isinstance(value, Log) else ()
                     kept = self._stored.get((role_name, name))
                     if kept is None or kept.locked != locked or kept.committed != committed:
-                        rows = rows_of(role_name, memory), rows_of(role_name, disk)
-                        item = _stored_item(printable(name, MAX_CHARS), value, *rows, locked)
-                        kept = self._stored[role_name, name] = _KeptItem(item, locked, copy(committed))
+                        label = printable(name, MAX_CHARS)
+                        item = _stored_item(label, value, rows_of(role_name, memory), rows_of(role_name, disk), locked)
+                        kept = _KeptItem(item, locked, copy(committed))
+                        self._stored[role_name, name] = kept
                     items.append(kept.item)
                 elif isinstance(value, Countdown):
                     countdowns[printable(name, MAX_CHARS)] = value
-                elif not (value is None or is_down):
+                elif value is not None and not is_down:
                     items.append(plain_item(name, value))
-        return items[:MAX_ITEMS], [] if is_down else list(self._timeouts(countdowns))[:MAX_ITEMS]
+        timeouts = [] if is_down else list(self._timeouts(countdowns))
+        return items[:MAX_ITEMS], timeouts[:MAX_ITEMS]
 
     def _timeouts(self, countdowns: Mapping[str, Countdown]) -> Iterator[RunningTimeout]:
-        """Yield those that run. A node that names none shows its longest wait, by the name of the method that waits."""
+        """Yield the countdowns that run. A node that declares none shows its longest wait, named after its method."""
         now_ns = self._host.now_ns()
-        timers = self._host.scheduler.timers
-        waits = [(own, self._starts_ns[timer], timer.seconds) for timer in timers if (own := _methods_of(timer))]
+        waits = []
+        for timer in self._host.scheduler.timers:
+            if methods := _methods_of(timer):
+                waits.append(_PatternWait(methods, self._starts_ns[timer], timer.seconds))
+
         for name, countdown in countdowns.items():
             if isinstance(countdown.until, int | float):
                 end_ns = now_ns + to_ns(countdown.until - self._node.incarnation.clock.now())
+                # A deadline does not tell when it was set. So its countdown starts when we see that it has moved.
                 if name not in self._deadlines or abs(self._deadlines[name].end_ns - end_ns) > NS_PER_MS:
                     self._deadlines[name] = RunningTimeout(name, now_ns, end_ns)
                 yield self._deadlines[name]
             elif countdown.until:
-                found = [(start_ns, s) for methods, start_ns, s in waits if countdown.until.__code__ in methods]
-                yield from (
-                    RunningTimeout(name, start_ns, start_ns + to_ns(seconds)) for start_ns, seconds in found[-1:]
-                )
+                found = [wait for wait in waits if countdown.until.__code__ in wait.methods]
+                if found:
+                    yield found[-1].as_timeout(name)
 
         if waits and not countdowns:
-            methods, start_ns, seconds = max(waits, key=lambda wait: wait[2])
-            yield RunningTimeout(methods[-1].co_name.replace("_", " "), start_ns, start_ns + to_ns(seconds))
+            longest = max(waits, key=attrgetter("seconds"))
+            yield longest.as_timeout(longest.methods[-1].co_name.replace("_", " "))
 
 
 def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:
@@ -249,7 +273,8 @@ def _stored_item(
 
 def _log_cells(log: Log, rows: list[_StoredRow]) -> Iterator[Cell]:
     for row in sorted(rows, key=lambda row: int(row.key))[-MAX_LOG_ENTRIES:]:
-        index, entry = int(row.key), value_decoder(log.kind)(row.data)
+        index = int(row.key)
+        entry = value_decoder(log.kind)(row.data)
         term = log.term(entry)
         term_name = log.term_name(entry) if log.term_name else f"term {term}"
         place = index - log.first_index + 1
@@ -268,7 +293,11 @@ def _table_cells(table: Table, rows: list[_StoredRow]) -> Iterator[Cell]:
 def _locked_on(disk: Mapping[str, bytes]) -> set[str]:
     """Return the rows of the prepared transactions, whose locks survive a crash."""
     decode: Callable[[bytes], PreparedTransaction] = value_decoder(PreparedTransaction)
-    return {row for key, value in disk.items() if key.startswith("prepared/") for row in decode(value).locked}
+    locked: set[str] = set()
+    for key, value in disk.items():
+        if key.startswith("prepared/"):
+            locked.update(decode(value).locked)
+    return locked
 
 
 def _methods_of(timer: Timer) -> list[CodeType]:

@@ -70,7 +70,7 @@ class Begun(msgspec.Struct, tag=True):
 
 @dataclass
 class Player:
-    """The `Driver`."""
+    """The run's `Driver`: it starts and ends faults as the `orders` say, until one of them finishes the game."""
 
     orders: "queue.SimpleQueue[ChangeFaults | FinishGame]"
     report: Callable[[Begun], None]
@@ -78,11 +78,15 @@ class Player:
     schedule: Schedule
 
     async def run(self) -> None:
-        clock, members = self.deployment.parts.clock, self.deployment.parts.members
-        folder = members.data_directory(members.names[0]).parents[2]
+        clock = self.deployment.parts.clock
+        members = self.deployment.parts.members
+        folder = members.data_directory(members.names[0]).parents[2]  # Of FOLDER/nodes/NODE/data.
         self.report(Begun(str(folder), time.monotonic_ns() - clock.now_ns()))
         faults: dict[str, PlannedFault] = {}
-        while isinstance(order := await trio.to_thread.run_sync(self.orders.get, abandon_on_cancel=True), ChangeFaults):
+        while True:
+            order = await trio.to_thread.run_sync(self.orders.get, abandon_on_cancel=True)
+            if isinstance(order, FinishGame):
+                break
             if order.start:
                 faults[order.start["name"]] = self.schedule.add(decode_fault(Fault, order.start))
             for name in order.ends:

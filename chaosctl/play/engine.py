@@ -19,7 +19,7 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 
 
 class PlaybackControl(msgspec.Struct, forbid_unknown_fields=True):
-    """A wish of the player that is no move. `value` is the speed, or the run time to go back to, in seconds.
+    """A request that controls the playback. `value` is the speed, or the run time to go back to, in seconds.
 
     "stop" goes back and pauses. "cure" shows the moves with the remedy `name`, or without a name as they were played.
     In such a comparison, "stop" may also go forward, and "close" returns to the game.
@@ -79,14 +79,14 @@ class Engine:
         self.game = game
         self.results = results
         self.rows = Rows([], [], [], [])
-        """They reach beyond `now_ns`, so that it is known when each message will arrive."""
+        """The rows reach beyond `now_ns`, so that it is known when each message will arrive."""
         self.now_ns = 0
         self.speed = 1.0
         self.is_paused = False
         self.forecast: Forecast | None = None
         self.comparison: RemedyComparison | None = None
         self.remedies: list[str] = []
-        """The labels of those that can meet the moves so far."""
+        """The labels of the remedies with which the moves so far can be played again."""
         self.is_over = False
         self.watched_s = time.monotonic()
         """When the page last asked for a picture."""
@@ -137,9 +137,11 @@ class Engine:
 
     def require_start(self) -> None:
         """Raise MoveRefused until a client has been served, because an earlier fault would make the verdict unknown."""
-        has_served = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
-        if not self.game.has_load(self.game.moves):  # No client will come, so a leader must do.
-            leads = self.game.info.leader_event
-            has_served = not leads or any(row.event == leads and row.time <= self.now_ns for row in self.rows.events)
-        if not (has_served or self.now_ns >= MAX_STARTUP_NS):
+        if self.game.has_load(self.game.moves):
+            is_ready = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
+        elif leader_event := self.game.info.leader_event:  # No client will come, so wait for a leader instead.
+            is_ready = any(row.event == leader_event and row.time <= self.now_ns for row in self.rows.events)
+        else:
+            is_ready = True
+        if not is_ready and self.now_ns < MAX_STARTUP_NS:
             raise MoveRefused("The cluster is still starting. Try again in a moment.")

@@ -41,7 +41,6 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import is_or_are, name_nodes
 from chaosctl.node.pattern import Options
 from chaosctl.patterns import PATTERNS
-from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
@@ -62,12 +61,12 @@ RATE = 10
 """Operations per second. At this rate, the eye can follow them, and a simulation soon catches up after a move."""
 
 LATENCY = "10ms"
-"""Of a simulated link. At the usual 1 ms, an election is over before anybody has seen it."""
+"""The latency of a simulated link. At the usual 1 ms, an election is over before anybody has seen it."""
 
 SYNC = "5ms"
-"""Of a simulated disk. At the usual 0 ms, nobody would see data that is not on disk yet."""
+"""The time that a simulated disk takes to sync. At the usual 0 ms, nobody would see data that is not on disk yet."""
 
-FEW = {"accounts": 6, "keys": 3}
+MAX_OPTION_VALUES = {"accounts": 6, "keys": 3}
 """The most that a built-in experiment keeps of these options, so that all of its data fits on the page."""
 
 SLOW_S = 0.1
@@ -80,17 +79,25 @@ MAX_MOVES = 200
 EXAMPLE_DRAWS = 2 * MAX_MOVES
 
 KEYS_OF_MOVES = ("name", "description", "duration", "faults", "stepwise")
-"""The game writes these itself."""
+"""The top-level keys that the game writes itself."""
 
 DROPPED_KEYS = {
     "": ("swarm", "verify", "generated"),
     "workload": ("script", "stages", "partition_writes"),
     "expect": ("verdict", "violates"),
 }
-"""By table. They are about the faults and the times of the original file."""
+"""The keys that depend on the faults and times of the original file, by table. "" is the top level."""
 
 KEYS_OF_LOAD = ("arrivals", "retries", "backoff", "burst", "regions")
-"""Those of `[workload]` that a file with a script cannot have."""
+"""The keys of `[workload]` that a file with a script cannot have."""
+
+BLOCKING_STATES: dict[str, tuple[str, ...]] = {
+    "crash": ("down",),
+    "arm": ("down",),
+    "pause": ("down", "paused"),
+    "slow": ("down", "slow"),
+}
+"""For each action on nodes, the states of a node in which the action would change nothing."""
 
 Action = Literal[
     "crash", "pause", "isolate", "slow", "cut", "split", "arm", "drop-next", "drop", "operate",
@@ -124,10 +131,10 @@ class PlayerFault(NamedTuple):
     table: TomlTable
     state: Literal["down", "paused", "slow", ""] = ""
     nodes: frozenset[str] = frozenset()
-    """Those that it puts into that state."""
+    """The nodes that it puts into that state."""
     cuts: frozenset[frozenset[str]] = frozenset()
     armed_words: str = ""
-    """What an armed one does until it starts."""
+    """What the page says while the fault is armed, such as "n2 will crash at the next message vote"."""
     is_instant: bool = False
     """Whether it ends by itself as soon as it has started."""
 
@@ -144,7 +151,7 @@ class Move(NamedTuple):
     start: PlayerFault | None
     ends: tuple[str, ...] = ()
     script: tuple[TomlTable, ...] | None = None
-    """The steps that it adds to the script. With any tuple, the load is off."""
+    """The steps that it adds to the script. Even an empty tuple turns the load off."""
 
 
 class MoveTables(NamedTuple):
@@ -152,6 +159,13 @@ class MoveTables(NamedTuple):
 
     faults: list[TomlTable]
     script: list[TomlTable] | None = None
+
+
+class OperatorChoice(NamedTuple):
+    """A command of an operator that the page offers, with its keys for `[[faults]]` and the nodes that know it."""
+
+    fault_keys: TomlTable
+    hosts: Sequence[str]
 
 
 class Game:
@@ -184,30 +198,30 @@ class Game:
         tables: dict[str, Any] = parse(text, Diagnostics(str(source), text))
         if is_built_in:
             _fit_to_page(tables)
-        self.data = self._without_plan(tables, overrides, first_plan)
+        self.data = self._fixed_tables(tables, overrides, first_plan)
         """The tables of the file that do not depend on the moves."""
 
         self.plan = self.plan_until(10 * NS_PER_S, MoveTables([]))
-        """Tells what does not depend on the moves."""
+        """A plan without moves and with an arbitrary duration, for what all plans of this game have in common."""
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
             self.data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
         self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
         self.steps = self._steps()
         """The `when` of each step for which a crash can wait, by its label on the page."""
         self.commands = dict(self._commands())
-        """Each command of an operator by its label, with its keys for `[[faults]]` and the nodes that know it."""
+        """Each command of an operator by its label on the page."""
         self._examples = _examples_of(self.plan.workload) if self.is_simulated else []
 
     def conditions(self) -> str:
         """Return the runtime, the load and the network, such as "simulation, 10 operations/s, links of 10 ms"."""
-        rate, latency = self.data.get("workload", {}).get("rate"), self.data.get("network", {}).get("latency")
-        rate = rate if self.has_load(self.moves) else 0
-        return join_nonempty(
-            ", ",
-            "simulation" if self.is_simulated else "real processes",
-            f"{rate:g} operations/s" if rate and self.info.load.has_clients else "",
-            f"links of {space_units(latency)}" if isinstance(latency, str) else "",
-        )
+        rate = self.data.get("workload", {}).get("rate")
+        latency = self.data.get("network", {}).get("latency")
+        parts = ["simulation" if self.is_simulated else "real processes"]
+        if rate and self.has_load(self.moves) and self.info.load.has_clients:
+            parts.append(f"{rate:g} operations/s")
+        if isinstance(latency, str):
+            parts.append(f"links of {space_units(latency)}")
+        return ", ".join(parts)
 
     @property
     def has_thresholds(self) -> bool:
@@ -246,7 +260,7 @@ class Game:
         return move
 
     def _move_for(self, command: PlayerCommand, earlier: list[Move], now_ns: int, rows: Rows) -> Move:
-        time_ns = (now_ns // NS_PER_MS + 1) * NS_PER_MS
+        time_ns = _next_millisecond_ns(now_ns)
         active, armed = self.faults_at(now_ns, rows.faults)
         match command.action:
             case "restart" | "heal" | "end":
@@ -275,7 +289,8 @@ class Game:
     def faults_at(self, time_ns: int, rows: Sequence[FaultRow]) -> tuple[list[PlayerFault], list[PlayerFault]]:
         """Return the faults that are active at a time, and those that are armed and still wait for their step."""
         moves = [move for move in self.moves if move.time_ns <= time_ns]
-        ended, started = _ends_ns(moves), times_of("applied", rows, time_ns)
+        ended = _ends_ns(moves)
+        started = times_of("applied", rows, time_ns)
         active, armed = [], []
         for move in moves:
             fault = move.start
@@ -327,18 +342,22 @@ class Game:
             if row.time <= now_ns and not is_repeatable:
                 sent.add(written(row.value))
         examples: dict[str, Any] = {}
-        for example in sorted(self._examples, key=lambda each: written(each.value) in sent):
+        unsent_first = sorted(self._examples, key=lambda each: written(each.value) in sent)
+        for example in unsent_first:
             examples.setdefault(example.f, workload.script_value(example.f, example.value))
-        return {example.f: examples[example.f] for example in self._examples}
+        return {example.f: examples[example.f] for example in self._examples}  # In their original order.
 
     def _drop_next(self, name: str, nodes: list[str]) -> PlayerFault:
         if "message" not in self.steps.get(name, {}):
             raise MoveRefused("First choose a kind of message. An event cannot be dropped.")
         if len(nodes) > 1:
             raise MoveRefused("Choose the one node that sends the message, or none.")
-        message = self.steps[name] | ({"from": nodes[0]} if nodes else {})
+        message = dict(self.steps[name])
+        words = f"the next {name} will be lost"
+        if nodes:
+            message["from"] = nodes[0]
+            words = f"the next {name} of {nodes[0]} will be lost"
         table = {"kind": "loss", "when": message, "match": message | {"count": 1}}
-        words = f"the next {name}{f' of {nodes[0]}' if nodes else ''} will be lost"
         return PlayerFault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
 
     def _operate(self, label: str, nodes: list[str], active: list[PlayerFault]) -> PlayerFault:
@@ -346,7 +365,9 @@ class Game:
         if label not in self.commands:
             raise MoveRefused("First choose a command.")
         keys, hosts = self.commands[label]
-        targets = [node for node in nodes or hosts if node in hosts and node not in _nodes_in("down", active)]
+        running_hosts = set(hosts) - _nodes_in("down", active)
+        chosen = nodes or hosts
+        targets = [node for node in chosen if node in running_hosts]
         if not targets:
             raise MoveRefused(f'"{label}" needs a running node among {", ".join(hosts)}.')
         table = {"kind": "operator", **keys, "target": targets[0] if len(targets) == 1 else targets}
@@ -358,8 +379,10 @@ class Game:
         """Return the fault that a command starts. Raises MoveRefused if that would change nothing."""
         if not nodes:
             raise MoveRefused("First choose a node, with a click on it.")
-        action, names = command.action, name_nodes(nodes)
-        name, subject = f"{action}-{'-'.join(nodes)}", f"{names} {is_or_are(nodes)}"
+        action = command.action
+        names = name_nodes(nodes)
+        name = f"{action}-{'-'.join(nodes)}"
+        subject = f"{names} {is_or_are(nodes)}"
         target = nodes[0] if len(nodes) == 1 else nodes
         if action in ("isolate", "cut", "split"):
             fault = self._partition(action, nodes, name, target)
@@ -369,7 +392,7 @@ class Game:
                 raise MoveRefused(f"{subject} down, so no message would be lost.")
             return fault
 
-        for state in {"pause": ("down", "paused"), "slow": ("down", "slow")}.get(action, ("down",)):
+        for state in BLOCKING_STATES[action]:
             if affected := [node for node in nodes if node in _nodes_in(state, active)]:
                 raise MoveRefused(f"{name_nodes(affected)} {is_or_are(affected)} {state} already.")
         if action == "pause":
@@ -397,17 +420,16 @@ class Game:
         if action == "cut":
             if len(nodes) != 2:
                 raise MoveRefused("A link has two ends. Choose two nodes, or click on the link.")
-            words, pairs = f"the link {' - '.join(nodes)} is cut", [nodes]
+            words = f"the link {' - '.join(nodes)} is cut"
+            pairs = [nodes]
             table |= {"shape": "link", "from": nodes[0], "to": nodes[1]}
         elif action == "split":
-            words, pairs = (
-                f"{' '.join(nodes)} | {' '.join(others)}",
-                [[one, other] for one in nodes for other in others],
-            )
+            words = f"{' '.join(nodes)} | {' '.join(others)}"
+            pairs = [[one, other] for one, other in product(nodes, others)]
             table |= {"groups": [nodes, others]}
         else:
             words = f"{name_nodes(nodes)} {is_or_are(nodes)} isolated"
-            pairs = [[one, other] for one in nodes for other in self.info.nodes if other != one]
+            pairs = [[one, other] for one, other in product(nodes, self.info.nodes) if other != one]
             table |= {"shape": "isolate", "target": target}
         if not pairs:
             raise MoveRefused("No other node is left. Choose only the nodes of one side.")
@@ -417,22 +439,30 @@ class Game:
         """Return the `when` of each step, with the key messages of the pattern first."""
         info = self.info
         messages = [name for name in self.plan.subject.message_types() if name not in info.vocabulary.periodic_messages]
-        messages.sort(key=[*info.vocabulary.key_messages, *messages].index)
+        order = [*info.vocabulary.key_messages, *messages]
+        messages.sort(key=order.index)
         steps = {f"message {name}": {"message": name} for name in messages}
         return steps | {f"event {name}": {"event": name} for name in info.vocabulary.key_events}
 
-    def _commands(self) -> Iterator[tuple[str, tuple[TomlTable, Sequence[str]]]]:
+    def _commands(self) -> Iterator[tuple[str, OperatorChoice]]:
         """Yield the commands of a pattern with each choice of their arguments, or the actions of a service."""
-        subject, system = self.plan.subject, self.plan.experiment.system
+        subject = self.plan.subject
+        system = self.plan.experiment.system
         if isinstance(system, ServiceSystem):
             for service, nodes in system.replicas().items():
-                yield from ((name, ({"command": name}, nodes)) for name in system.services[service].actions)
-        for role_name, role in subject.pattern.roles.items() if subject.pattern else ():
-            for name, choices in role.operator_commands.items():
+                for name in system.services[service].actions:
+                    yield name, OperatorChoice({"command": name}, nodes)
+        if not subject.pattern:
+            return
+        for role_name, role in subject.pattern.roles.items():
+            for name, arguments in role.operator_commands.items():
                 # An argument without choices is a node.
-                for values in product(*(each or subject.nodes for each in choices.values())):
-                    arguments = {"arguments": dict(zip(choices, values, strict=True))} if values else {}
-                    yield " ".join([name, *values]), ({"command": name, **arguments}, subject.placement[role_name])
+                choices = [valid_values or subject.nodes for valid_values in arguments.values()]
+                for values in product(*choices):
+                    keys: TomlTable = {"command": name}
+                    if values:
+                        keys["arguments"] = dict(zip(arguments, values, strict=True))
+                    yield " ".join([name, *values]), OperatorChoice(keys, subject.placement[role_name])
 
     # The file.
 
@@ -440,7 +470,7 @@ class Game:
         """Return the `duration` of a game that the player ends now."""
         moves = [move for move in self.moves if (move.start or move.script) and move.time_ns <= now_ns]
         starts_ns = [0, *(move.time_ns for move in moves), *times_of("applied", rows, now_ns).values()]
-        return (max(now_ns, max(starts_ns) + PLAY_ON_NS) // NS_PER_MS + 1) * NS_PER_MS
+        return _next_millisecond_ns(max(now_ns, max(starts_ns) + PLAY_ON_NS))
 
     def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> MoveTables:
         """Return the tables for all these moves, or for a game that ends at `until_ns`.
@@ -458,7 +488,8 @@ class Game:
                 continue
             start_ns = move.time_ns
             end_ns = ends_ns.get(fault.name)
-            if fault.is_armed and (known_until_ns := end_ns or until_ns):
+            known_until_ns = end_ns or until_ns
+            if fault.is_armed and known_until_ns:  # Its `duration` counts from its step, which only the rows tell.
                 start_ns = times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
                 if not start_ns:
                     continue
@@ -498,16 +529,16 @@ class Game:
             data["workload"] = workload | {"rate": 0}
         if tables.script:
             data["workload"]["script"] = tables.script
-        if idle := self._idle_thresholds(data):
-            kept = [threshold for threshold in data["expect"]["thresholds"] if threshold not in idle]
-            names = dict.fromkeys(each if isinstance(each, str) else each["metric"] for each in idle)
+        if unmeasurable := self._unmeasurable_thresholds(data):
+            kept = [threshold for threshold in data["expect"]["thresholds"] if threshold not in unmeasurable]
+            names = dict.fromkeys(each if isinstance(each, str) else each["metric"] for each in unmeasurable)
             data["expect"] = data["expect"] | {"thresholds": kept}
             data["description"] += f" The moves cannot measure a threshold on {', '.join(names)}."
         return dump_tables(data)
 
-    def _idle_thresholds(self, data: dict[str, Any]) -> list[Any]:
+    def _unmeasurable_thresholds(self, data: dict[str, Any]) -> list[Any]:
         """Return the thresholds that the loader refuses. It took them in the original file, so they lack a fault."""
-        idle = []
+        refused = []
         try:
             if self.has_thresholds:
                 load(dump_tables(data), catalogue(), file=str(self.file))
@@ -515,8 +546,8 @@ class Game:
             for diagnostic in error.diagnostics:
                 match parse_path(diagnostic.path):
                     case ("expect", "thresholds", int() as number, *_):
-                        idle.append(data["expect"]["thresholds"][number])
-        return idle
+                        refused.append(data["expect"]["thresholds"][number])
+        return refused
 
     def _text_of_pattern(self, pattern: str, settings: Sequence[str]) -> str:
         """Return the file of a game that names only its pattern."""
@@ -531,9 +562,11 @@ class Game:
 
     def _file_names(self) -> Iterator[Path]:
         stem = re.sub(r"-played(-\d+)?$", "", self._stem)
-        return (self._folder / f"{stem}-played{f'-{number}' if number > 1 else ''}.toml" for number in count(1))
+        yield self._folder / f"{stem}-played.toml"
+        for number in count(2):
+            yield self._folder / f"{stem}-played-{number}.toml"
 
-    def _without_plan(self, data: dict[str, Any], overrides: Sequence[str], plan: Plan) -> TomlTable:
+    def _fixed_tables(self, data: dict[str, Any], overrides: Sequence[str], plan: Plan) -> TomlTable:
         """Return the tables that stay, with a load and a network that one can watch, unless `--set` says otherwise."""
         for name, keys in DROPPED_KEYS.items():
             table = data.get(name, {}) if name else data
@@ -588,12 +621,12 @@ def _folder_for_saving(source: Path) -> Path:
 
 
 def _fit_to_page(tables: dict[str, Any]) -> None:
-    """Leave a built-in experiment little data, and no thresholds. Those show its lesson, and are nobody's demand."""
+    """Shrink the data of a built-in experiment, and remove its thresholds, which only illustrate its own faults."""
     tables.get("expect", {}).pop("thresholds", None)
     for name in ("system", "workload"):
         options = tables.get(name, {}).get("options", {})
-        for key in FEW.keys() & options.keys():
-            options[key] = min(options[key], FEW[key])
+        for key in MAX_OPTION_VALUES.keys() & options.keys():
+            options[key] = min(options[key], MAX_OPTION_VALUES[key])
 
 
 def _find(name: str) -> tuple[Path, str, str]:
@@ -602,8 +635,8 @@ def _find(name: str) -> tuple[Path, str, str]:
         file = Path(name)
         return file.with_name(f"{file.stem}-played.toml"), dump_tables({"system": {"pattern": file.name}}), file.stem
     file = library.find_experiment(name)
-    built_in = library.built_in_name(file)
-    return file, decode(read_experiment_file(file), str(file)), file.parent.name if built_in else file.stem
+    stem = file.parent.name if library.built_in_name(file) else file.stem
+    return file, decode(read_experiment_file(file), str(file)), stem
 
 
 def opening_ns(plan: Plan) -> int:
@@ -630,13 +663,16 @@ def _examples_of(workload: Workload) -> list[Invocation]:
 
 def _step(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
     at = f"{time_ns}ns" if time_ns % NS_PER_MS else time_text(time_ns)
-    return {"at": at, "node": node, "f": f} | ({} if value is None else {"value": value})
+    step: TomlTable = {"at": at, "node": node, "f": f}
+    if value is not None:
+        step["value"] = value
+    return step
 
 
 def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> PlayerFault:
-    """Return the loss of a message that is under way. It starts just before that was sent, which changes no past."""
+    """Return the loss of a message that is under way. It starts 1 ns before the send, so nothing earlier changes."""
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
-    if len(rows) != 1 or rows[0].time <= 0:
+    if len(rows) != 1 or rows[0].time <= 0:  # A second row means that it has arrived, or is lost.
         raise MoveRefused("This message is not under way. Rewind to drop it.")
     [sent] = rows
     alike = [
@@ -655,11 +691,14 @@ def _to_end(command: PlayerCommand, active: list[PlayerFault], armed: list[Playe
         faults = [each for each in active + armed if each.name == command.name]
         why_none = "That fault has already ended."
     elif command.action == "heal":
-        faults, why_none = active + armed, "No fault is active."
+        faults = active + armed
+        why_none = "No fault is active."
     else:
-        stopped = [each for each in active if each.state in ("down", "paused")]
-        faults = [each for each in stopped if not command.nodes or each.nodes.intersection(command.nodes)]
-        why_none = f"No {'chosen ' if command.nodes else ''}node is down or paused."
+        faults = [each for each in active if each.state in ("down", "paused")]
+        why_none = "No node is down or paused."
+        if command.nodes:
+            faults = [each for each in faults if each.nodes.intersection(command.nodes)]
+            why_none = "No chosen node is down or paused."
     if not faults:
         raise MoveRefused(why_none)
     return faults
@@ -675,7 +714,8 @@ def _ends_ns(moves: list[Move]) -> dict[str, int]:
 
 def _unused_name(stem: str, moves: list[Move]) -> str:
     taken = {move.start.name for move in moves if move.start}
-    name, number = stem, 1
+    name = stem
+    number = 1
     while name in taken:
         number += 1
         name = f"{stem}-{number}"
@@ -683,13 +723,23 @@ def _unused_name(stem: str, moves: list[Move]) -> str:
 
 
 def _nodes_in(state: str, faults: list[PlayerFault]) -> set[str]:
-    return {node for fault in faults if fault.state == state for node in fault.nodes}
+    nodes: set[str] = set()
+    for fault in faults:
+        if fault.state == state:
+            nodes |= fault.nodes
+    return nodes
 
 
 def times_of(phase: str, rows: Sequence[FaultRow], until_ns: int) -> Mapping[str, int]:
+    """Return when each fault last reached this phase, up to `until_ns`, by the name of the fault."""
     return {row.name: row.time for row in rows if row.phase == phase and row.time <= until_ns}
+
+
+def _next_millisecond_ns(time_ns: int) -> int:
+    return (time_ns // NS_PER_MS + 1) * NS_PER_MS
 
 
 def time_text(time_ns: int) -> str:
     """Return a time, rounded up to a whole millisecond."""
-    return duration_text(-(-time_ns // NS_PER_MS) / 1000)
+    milliseconds = (time_ns + NS_PER_MS - 1) // NS_PER_MS
+    return duration_text(milliseconds / 1000)

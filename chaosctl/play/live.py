@@ -88,7 +88,8 @@ class Live(Engine):
         if not self._begun:
             raise RunError("the game ended before the system had started, so there is nothing to save.")
         folder = Path(self._begun.folder)
-        if self.game.has_thresholds and read_run(folder).recording.complete:  # The run began without those on faults.
+        if self.game.has_thresholds and read_run(folder).recording.complete:
+            # The run began without faults, and therefore without the thresholds that need one.
             judge_again(folder, [], write=True)
         return folder
 
@@ -105,7 +106,8 @@ class Live(Engine):
     def move(self, command: PlayerCommand) -> None:
         self.require_start()
         move = self.game.make_move(command, self.moves_until_ns, self.rows)
-        self._send(ChangeFaults({"name": move.start.name, **move.start.table} if move.start else None, move.ends))
+        start = {"name": move.start.name, **move.start.table} if move.start else None
+        self._send(ChangeFaults(start, move.ends))
 
     def control(self, control: PlaybackControl) -> None:  # noqa: ARG002 - none is possible.
         raise MoveRefused("Real processes keep real time. Only a simulation can pause, rewind and undo.")
@@ -119,7 +121,10 @@ class Live(Engine):
             if fault := move.start:
                 applied_ns = times_ns.get((fault.name, "applied"), move.time_ns)
                 moves.append(Move(move.time_ns if fault.is_armed else applied_ns, fault))
-            moves += [Move(times_ns.get((name, "healed"), move.time_ns), None, (name,)) for name in move.ends]
+            for name in move.ends:
+                healed_ns = times_ns.get((name, "healed"), move.time_ns)
+                moves.append(Move(healed_ns, None, ends=(name,)))
+        # The file rounds up both `at` and `duration` to a millisecond, and each fault must still end within the run.
         end_ns = max([end_ns, *(move.time_ns + 2 * NS_PER_MS for move in moves)])
         tables = self.game.tables(moves, rows, until_ns=end_ns)
         self.game.save(end_ns, tables)

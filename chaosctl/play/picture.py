@@ -50,6 +50,8 @@ SAME_MOMENT_NS = 2 * NS_PER_MS
 """Nodes that take the same step within this time share a line of the timeline."""
 
 OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
+OUTAGES_SLOWDOWN_NS = 25 * NS_PER_S
+"""Outages are computed once per interval. Each time that a game has lasted this much longer, one interval is added."""
 
 MAX_FLIGHTS = 300
 MAX_CONTENT_BYTES = 500
@@ -64,7 +66,7 @@ class NodePicture(msgspec.Struct):
 
     name: str
     roles: list[str]
-    """Those that not all nodes have."""
+    """Its roles, without those that every node has."""
     status: Literal["running", "paused", "down"]
     is_leader: bool
     doubt: str
@@ -74,7 +76,7 @@ class NodePicture(msgspec.Struct):
 
 
 class Flight(NamedTuple):
-    """A message. One that is lost has no time of arrival, and the end of a client is ""."""
+    """A message on its way. `arrived_ns` is None if it is lost, and `source` or `dest` is "" for a client."""
 
     id: int
     source: str
@@ -138,7 +140,7 @@ class Painter:
         self._factor = plan.subject.timeouts.factor
         self._shows_doubt = DOUBT_CHECK in plan.subject.check_names
         self._captions = {**info.vocabulary.event_captions, **info.vocabulary.key_events}
-        self._of_facts = {
+        self._fact_event_names = {
             info.leader_event,
             info.stepped_down_event,
             LEADER_SILENT,
@@ -167,7 +169,7 @@ class Painter:
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
         since_ns = now_ns - span_ns
         operations = rows_between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
-        recording = Recording(info, operations, self._for_facts, rows_between(rows.faults, 0, now_ns))
+        recording = Recording(info, operations, self._fact_events, rows_between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
 
         ready_ns = first_served_ns(rows)
@@ -195,7 +197,8 @@ class Painter:
     def _nodes(
         self, recording: Recording, periods: list[Period], holdings: Mapping[str, Holding]
     ) -> Iterator[NodePicture]:
-        info, now_ns = self._info, self._now_ns
+        info = self._info
+        now_ns = self._now_ns
         current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
         doubts_ns = self._doubts_ns(now_ns)
         down = nodes_down_at(recording, now_ns)
@@ -219,13 +222,15 @@ class Painter:
 
     def _outages(self, rows: Rows, now_ns: int) -> list[Fact]:
         """Return the report's lines about outages. They need all operations, so they are renewed ever more rarely."""
-        now_ns -= now_ns % (OUTAGES_INTERVAL_NS * (1 + now_ns // (100 * OUTAGES_INTERVAL_NS)))
+        interval_ns = OUTAGES_INTERVAL_NS * (1 + now_ns // OUTAGES_SLOWDOWN_NS)
+        now_ns -= now_ns % interval_ns
         if now_ns != self._outages_ns:
             info = replace(self._info, load_end_ns=now_ns, end_ns=now_ns)
             recording = Recording(
                 info, rows_between(rows.operations, 0, now_ns), [], rows_between(rows.faults, 0, now_ns)
             )
-            self._outages_ns, self._outage_facts = now_ns, list(facts_about_clients(recording))
+            self._outages_ns = now_ns
+            self._outage_facts = list(facts_about_clients(recording))
         return self._outage_facts
 
     def _key_messages(self, messages: list[MessageRow]) -> Iterator[Fact]:
@@ -265,13 +270,15 @@ class Painter:
                 self._usual_events.add(row.event)
             follows_operation = first_sent_ns is not None and row.time >= first_sent_ns
             self._follow(row, is_followed=follows_operation or row.event not in self._usual_events)
-        self._events, self._event_count, self._now_ns = rows.events, end, now_ns
+        self._events = rows.events
+        self._event_count = end
+        self._now_ns = now_ns
 
     def _start_over(self) -> None:
         self._event_count = self._now_ns = 0
         self._outages_ns = -1
-        self._usual_events: set[str] = set()
-        self._for_facts: list[EventRow] = []
+        self._usual_events: set[str] = set()  # The names of the events before the first fault.
+        self._fact_events: list[EventRow] = []  # The input of `facts_about_nodes`.
         self._key_steps: deque[_KeyStep] = deque(maxlen=MAX_LINES)
         self._of_open_transactions: list[EventRow] = []
         self._entry_terms: dict[tuple[str, str], object] = {}  # By node and index.
@@ -295,18 +302,19 @@ class Painter:
             self._follow_entry(row)
 
         work = work_id(self._info, row.fields)
-        # The steps of each transaction are too many.
-        is_telling = row.event in self._info.vocabulary.key_events and not work
-        if row.role == RUNNER or (row.event in self._of_facts and not work):
-            self._for_facts.append(row)
-        elif row.event in self._captions and (is_followed or is_telling):
+        # Key events of a single transaction or task would flood the timeline.
+        is_always_shown = row.event in self._info.vocabulary.key_events and not work
+        if row.role == RUNNER or (row.event in self._fact_event_names and not work):
+            self._fact_events.append(row)
+        elif row.event in self._captions and (is_followed or is_always_shown):
             self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
         if work and self._shows_doubt:
             self._of_open_transactions.append(row)
 
     def _follow_entry(self, row: EventRow) -> None:
         """Tell when a node's log gets an entry of another term at an index that it has had."""
-        index, term = str(row.fields.get("index")), row.fields.get("term")
+        index = str(row.fields.get("index"))
+        term = row.fields.get("term")
         old_term = self._entry_terms.get((row.node, index), term)
         self._entry_terms[row.node, index] = term
         if old_term != term:
@@ -338,10 +346,11 @@ class Painter:
     def _reported_items(self, node: str) -> list[Item]:
         """Return a node's cells, with those of the one transaction that it is in doubt about, or worked on last."""
         transaction = self._shown_transaction.get(node)
-        of_transaction = self._shown[node, transaction] if transaction else {}
-        cells = self._shown[node, ""] | {
-            name: f"{transaction}: {text}" for name, text in of_transaction.items() if text
-        }
+        cells = dict(self._shown[node, ""])
+        if transaction:
+            for name, text in self._shown[node, transaction].items():
+                if text:
+                    cells[name] = f"{transaction}: {text}"
         columns = self._cells.columns_to_show(self._filled_columns)
         return [plain_item(column, cells[column]) for column in columns if cells.get(column)]
 
@@ -353,7 +362,8 @@ class Painter:
         arrivals_ns = {row.id: row.time for row in nearby if row.status == "delivered"}
         sent = [row for row in nearby if row.status == "sent" and row.src != row.dest]
         for row in sorted(sent, key=lambda row: abs(row.time - now_ns)):
-            source, dest = (name if name in self._info.nodes else "" for name in (row.src, row.dest))
+            source = row.src if row.src in self._info.nodes else ""
+            dest = row.dest if row.dest in self._info.nodes else ""
             if source != dest and RUNNER not in (row.src, row.dest):
                 content = printable(bytes(row.body)[:MAX_CONTENT_BYTES].decode(errors="replace"), MAX_CONTENT_BYTES)
                 is_routine = row.type in self._info.vocabulary.periodic_messages or _form_of(row) in idle_forms
@@ -361,11 +371,15 @@ class Painter:
                 yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_routine, content)
 
     def _idle_forms(self, rows: Rows) -> set[bytes]:
-        """Return the forms of what nodes send before any client has come. Raft's heartbeat has no type of its own."""
+        """Return the messages, without their numbers, that nodes send before any client has come.
+
+        This finds heartbeats that have no type of their own, such as Raft's empty AppendEntries.
+        """
         end_ns = opening_ns(self.plan)
         if rows_between(rows.operations, 0, end_ns):
             return set()
-        return set(map(_form_of, rows_between(rows.messages, end_ns * 3 // 4, end_ns)))
+        settled_ns = end_ns * 3 // 4  # The first election is over by then.
+        return set(map(_form_of, rows_between(rows.messages, settled_ns, end_ns)))
 
 
 def _form_of(message: MessageRow) -> bytes:

@@ -13,10 +13,11 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
 
 COSTS_NS = 2 * NS_PER_S
+"""The duration of the run without faults that measures a design's usual latency."""
 
 
 def remedies_of(game: Game) -> dict[str, Remedy]:
-    """Return each remedy that would change the system, by its label. That of a broken variant has no settings."""
+    """Return each remedy that would change the system, by label. A broken variant's remedy has no settings."""
     pattern = game.plan.subject.pattern
     if pattern is None or not game.is_simulated:
         return {}
@@ -30,7 +31,7 @@ def remedies_of(game: Game) -> dict[str, Remedy]:
 def with_remedy(game: Game, remedy: Remedy) -> Game:
     """Return the game with a remedy. If that is another pattern, it keeps the options that both have.
 
-    A pattern with fewer roles runs on the nodes of those alone, so that each node keeps its data.
+    A pattern with fewer roles runs only on the nodes that had these roles, so that each node keeps its data.
     """
     cured = game.copy()
     system = cured.data["system"]
@@ -38,7 +39,8 @@ def with_remedy(game: Game, remedy: Remedy) -> Game:
     apply_overrides(cured.data, remedy.settings)
     if system["pattern"] != game.data["system"]["pattern"]:
         system.pop("roles", None)
-        pattern, placement = load_pattern(system["pattern"]), game.plan.subject.placement
+        pattern = load_pattern(system["pattern"])
+        placement = game.plan.subject.placement
         roles = pattern.roles.keys() - pattern.optional_roles
         if roles < placement.keys():
             system["nodes"] = [node for node in game.info.nodes if any(node in placement[role] for role in roles)]
@@ -48,9 +50,9 @@ def with_remedy(game: Game, remedy: Remedy) -> Game:
 
 
 def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables) -> Plan | None:
-    """Return the same moves in the other design, or None if it lacks a node, a message or a command of theirs.
+    """Return the same moves in the other design, or None if it lacks a node, a message or a command that they use.
 
-    A client is free to choose its node, so an operation for one that the other design lacks goes to its first.
+    A client is free to choose its node, so an operation for a missing node goes to the first node instead.
     """
     faults = deepcopy(tables.faults)
     for fault in faults:

@@ -40,16 +40,19 @@ class JudgedGame(NamedTuple):
         return summary_of(StoredRun(Path(), {}, self.run.recording, self.run.verdict, self.run.metrics, experiment))
 
     def forecast(self, now_ns: int) -> Forecast:
-        summary, verdict = self.summary(), self.run.verdict.verdict
-        is_explained = summary.consistency.result == "fail" or not summary.reasons
-        why = summary.consistency.value if is_explained else summary.reasons[0]
+        summary = self.summary()
+        verdict = self.run.verdict.verdict
+        if summary.reasons and summary.consistency.result != "fail":
+            why = summary.reasons[0]
+        else:
+            why = summary.consistency.value
         final_tables = tables_in(self.holdings.at(sys.maxsize)) if verdict == "fail" else {}
         return Forecast(
             now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables
         )
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
-        """Return one side of a comparison, by label. Its latency is of a run without faults, which would distort it."""
+        """Return one side of a comparison, by label. Faults distort latency, so that comes from `without_faults`."""
         pattern = self.run.plan.subject.pattern
         assert pattern, "only a pattern is simulated"
         prices = []
@@ -113,7 +116,7 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
                 lines += [CardLine(printable(text), is_harm) for text, is_harm in pattern.client_card(played)]
     except ChaosctlError as bug:  # A mistake in a picture must not end the game.
         lines.append(CardLine(printable(f"cannot be shown: {bug}")))
-    lines.sort(key=lambda line: not line.is_harm)
+    lines.sort(key=lambda line: not line.is_harm)  # Harm comes first.
     return ClientCard(answers, lines[:MAX_CARD_LINES], is_met)
 
 

@@ -45,9 +45,12 @@ FAREWELL_S = 2
 
 MAX_BODY_BYTES = 8192
 MAX_CONNECTIONS = 32
+MAX_LENGTH_DIGITS = 9
+"""A longer `Content-Length` is refused unparsed, because `int` raises an error for thousands of digits."""
 
-SPANS_NS = {True: 4 * NS_PER_S, False: 20 * NS_PER_S}
-"""How much of the past the page shows, by whether the game is simulated."""
+SIMULATED_SPAN_NS = 4 * NS_PER_S
+LIVE_SPAN_NS = 20 * NS_PER_S
+"""How much of the past the page shows, in simulation and on processes."""
 
 LOOPBACK = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 
@@ -156,6 +159,7 @@ class GameServer(ThreadingHTTPServer):
     def start(self, engine: Engine) -> None:
         """Answer requests about this game in other threads, until `stop`."""
         self._engine = engine
+        self._span_ns = SIMULATED_SPAN_NS if engine.game.is_simulated else LIVE_SPAN_NS
         self._painter = Painter(engine.game.plan, engine.game.info)
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
@@ -175,7 +179,8 @@ class GameServer(ThreadingHTTPServer):
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """Cut the oldest connection if too many are open. Each has a thread, and those of the player are short."""
-        self._connections = [*(each for each in self._connections if each.fileno() >= 0), request]
+        still_open = [each for each in self._connections if each.fileno() >= 0]
+        self._connections = [*still_open, request]
         for oldest in self._connections[:-MAX_CONNECTIONS]:
             with suppress(OSError):
                 oldest.shutdown(socket.SHUT_RDWR)
@@ -185,7 +190,8 @@ class GameServer(ThreadingHTTPServer):
 
     def setup(self) -> GameSetup:
         game = self._engine.game
-        experiment, pattern = game.plan.experiment, game.plan.subject.pattern
+        experiment = game.plan.experiment
+        pattern = game.plan.subject.pattern
         challenge = None
         if pattern and pattern.challenge and game.is_simulated:
             challenge = msgspec.convert(pattern.challenge._asdict(), ShownChallenge)
@@ -199,24 +205,27 @@ class GameServer(ThreadingHTTPServer):
             challenge=challenge,
             nodes=tuple(game.info.nodes),
             has_leader=game.info.leader_event is not None,
-            span_ns=SPANS_NS[game.is_simulated],
+            span_ns=self._span_ns,
             max_length_ns=self._engine.max_length_ns,
         )
 
     def frame(self) -> GameFrame:
-        engine, game = self._engine, self._engine.game
+        engine = self._engine
+        game = self._engine.game
         with self._lock:
             picture = card = None
             if engine.is_over:
                 engine.watched_s = time.monotonic()
             else:
                 engine.advance()
-            waits_for, comparison, view = engine.waits_for, engine.comparison, engine.view()
+            waits_for = engine.waits_for
+            comparison = engine.comparison
+            view = engine.view()
             if not waits_for:
                 if self._painter.plan is not view.plan:
                     self._painter = Painter(view.plan, view.info)
-                span_ns, sent_ns = SPANS_NS[game.is_simulated], {move.time_ns for move in game.moves if move.script}
-                picture = self._painter.picture(view.rows, engine.now_ns, span_ns, view.holdings, sent_ns)
+                sent_ns = {move.time_ns for move in game.moves if move.script}
+                picture = self._painter.picture(view.rows, engine.now_ns, self._span_ns, view.holdings, sent_ns)
                 card = client_card(view, engine.now_ns)
             active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]
@@ -270,18 +279,21 @@ class _Handler(BaseHTTPRequestHandler):
         if name in FILES:
             file, content_type = FILES[name]
             self._answer(HTTPStatus.OK, file.read_bytes(), content_type)
-        elif name in ("setup", "frame"):
-            self._answer_json(self.server.setup() if name == "setup" else self.server.frame())
+        elif name == "setup":
+            self._answer_json(self.server.setup())
+        elif name == "frame":
+            self._answer_json(self.server.frame())
         else:
             self._answer(HTTPStatus.FORBIDDEN if name is None else HTTPStatus.NOT_FOUND)
 
     def do_POST(self) -> None:
-        name, length = self._name(), self.headers.get("Content-Length", "0")
+        name = self._name()
+        length = self.headers.get("Content-Length", "0")
         if name is None or self.headers.get("Origin") != f"http://{self.headers.get('Host')}":
             self._answer(HTTPStatus.FORBIDDEN)
         elif name not in ("move", "time", "finish", "seen"):
             self._answer(HTTPStatus.NOT_FOUND)
-        elif not (length.isdecimal() and len(length) < 10 and int(length) <= MAX_BODY_BYTES):
+        elif not (length.isdecimal() and len(length) <= MAX_LENGTH_DIGITS and int(length) <= MAX_BODY_BYTES):
             self._answer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
         else:
             try:

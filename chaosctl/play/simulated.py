@@ -51,7 +51,7 @@ FORECAST_PAUSE_S = 0.5
 POLL_S = 0.01
 
 
-class Take:
+class GameSimulation:
     """One simulation of some moves, which may still be under way. The page may show it between two times."""
 
     def __init__(self, game: Game, moves: list[Move], start_ns: int, end_ns: int) -> None:
@@ -84,7 +84,7 @@ class Take:
 
 
 class Simulated(Engine):
-    """Shows the rows of the newest `Take` that has caught up with the page."""
+    """Shows the rows of the newest `GameSimulation` that has caught up with the page."""
 
     max_length_ns = 120 * NS_PER_S
 
@@ -92,12 +92,12 @@ class Simulated(Engine):
         super().__init__(game, results)
         self.speed = FIRST_SPEED
         self.now_ns = opening_ns(game.plan)
-        self._shown = self._newest = Take(game, [], 0, 0)
+        self._shown = self._newest = GameSimulation(game, [], 0, 0)
         self._wanted_remedy = ""
         self._sides: list[tuple[JudgedGame, Forecast]] = []
-        """Of the comparison: as played, and with the remedy."""
+        """The two runs of the comparison: as played, and with the remedy."""
         self._status = RunStatus()
-        """Of the simulation that the main thread runs now. A move interrupts it."""
+        """The status of the simulation that the main thread runs now. A move interrupts it."""
 
     @property
     def waits_for(self) -> str:
@@ -111,7 +111,8 @@ class Simulated(Engine):
 
     def view(self) -> ShownRun:
         if self.comparison:
-            side, forecast = self._sides[1 if self.comparison.shows_remedy else 0]
+            as_played, cured = self._sides
+            side, forecast = cured if self.comparison.shows_remedy else as_played
             return ShownRun(side.run.plan, side.run.recording.info, side.rows, side.holdings.at(self.now_ns), forecast)
         return super().view()._replace(holdings=self._shown.holdings.at(self.now_ns))
 
@@ -120,14 +121,18 @@ class Simulated(Engine):
     def play(self) -> None:
         next_forecast_s = 0.0
         while not self.is_over:
-            moves, now_ns = self.game.moves, self.now_ns
-            newest, lead_ns = self._newest, max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
+            moves = self.game.moves
+            now_ns = self.now_ns
+            newest = self._newest
+            lead_ns = max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
             # A move first changes the list and then interrupts, so it may hit the very simulation that it needs.
             is_stale = newest.moves is not moves or newest.status.interrupted
+            has_enough_lead = newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2
             if self.comparison:
                 time.sleep(POLL_S)
-            elif is_stale or not newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2:
-                self._simulate(moves, now_ns, max([now_ns, *(move.time_ns for move in moves)]) + lead_ns)
+            elif is_stale or not has_enough_lead:
+                latest_ns = max([now_ns, *(move.time_ns for move in moves)])
+                self._simulate(moves, now_ns, latest_ns + lead_ns)
                 next_forecast_s = 0.0
             elif self._wanted_remedy:
                 self._compare(self._wanted_remedy, moves, now_ns)
@@ -141,16 +146,19 @@ class Simulated(Engine):
                 time.sleep(POLL_S)
 
     def _simulate(self, moves: list[Move], start_ns: int, end_ns: int) -> None:
-        take = Take(self.game, moves, start_ns, end_ns)
-        ending = end_ns + take.margin_ns, self.game.tables(moves, self.rows.faults)
-        self._newest, self._status = take, take.status
-        with self._saving_at_errors(*ending):
+        simulation = GameSimulation(self.game, moves, start_ns, end_ns)
+        status = simulation.status
+        duration_ns = end_ns + simulation.margin_ns
+        tables = self.game.tables(moves, self.rows.faults)
+        self._newest = simulation
+        self._status = status
+        with self._saving_at_errors(duration_ns, tables):
             if self._is_wanted(moves):
-                plan = observed(self.game.plan_until(*ending), take.holdings)
-                host_simulation_in_memory(take.run_load, plan, take.recorder, take.status)
-        if not (take.status.complete or take.status.interrupted) and self._is_wanted(moves):
+                plan = observed(self.game.plan_until(duration_ns, tables), simulation.holdings)
+                host_simulation_in_memory(simulation.run_load, plan, simulation.recorder, status)
+        if not (status.complete or status.interrupted) and self._is_wanted(moves):
             # It has reached a limit, such as a busy loop. The report on the saved file will explain that.
-            self.max_length_ns = max(0, take.reached_ns - NS_PER_MS)
+            self.max_length_ns = max(0, simulation.reached_ns - NS_PER_MS)
 
     def _make_forecast(self, moves: list[Move], now_ns: int) -> None:
         if not moves or moves[0].time_ns > now_ns:
@@ -164,7 +172,8 @@ class Simulated(Engine):
         remedies = remedies_of(self.game)
         fitting = [label for label in remedies if plan_with_remedy(self.game, remedies[label], end_ns, tables)]
         if self._is_wanted(moves):
-            self.remedies, self.forecast = fitting, forecast
+            self.remedies = fitting
+            self.forecast = forecast
 
     def _compare(self, label: str, moves: list[Move], now_ns: int) -> None:
         end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
@@ -174,7 +183,8 @@ class Simulated(Engine):
             return
 
         start_ns = min(now_ns, moves[0].time_ns - 1)
-        designs = (self.game, self.game.plan_until(end_ns, tables)), (with_remedy(self.game, remedy), cured_plan)
+        played_plan = self.game.plan_until(end_ns, tables)
+        designs = [(self.game, played_plan), (with_remedy(self.game, remedy), cured_plan)]
         sides, columns = [], []
         for game, plan in designs:
             with self._saving_at_errors(end_ns, tables):
@@ -195,7 +205,8 @@ class Simulated(Engine):
 
     def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
         """Simulate a whole run, and watch its data from a time on or only at its end. Return None if a move comes."""
-        recorder, holdings = Recorder.in_memory(), Holdings()
+        recorder = Recorder.in_memory()
+        holdings = Holdings()
         status = self._status = RunStatus()
 
         async def watch_and_conduct(conductor: Conductor) -> None:
@@ -226,14 +237,14 @@ class Simulated(Engine):
         return moves is self.game.moves and not self.is_over
 
     def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, MoveTables]:
+        """Return the `duration` and the tables of the file that is saved if the player finishes at `now_ns`."""
         return self.game.end_ns(now_ns, rows.faults), self.game.tables(moves, rows.faults, until_ns=now_ns)
 
     def finish(self) -> Path:
         self._close_comparison()
         self.game.save(*self._ending_at(self.game.moves, self.now_ns, self.rows))
-        folder = run_in_simulation(
-            load_plan(self.game.file, seed=None, overrides=[], simulate=True), self.results
-        ).folder
+        plan = load_plan(self.game.file, seed=None, overrides=[], simulate=True)
+        folder = run_in_simulation(plan, self.results).folder
         assert folder, "a run with a folder for results has one"
         return folder
 
@@ -246,10 +257,11 @@ class Simulated(Engine):
     def advance(self) -> None:
         elapsed_s = min(MAX_FRAME_S, time.monotonic() - self.watched_s)
         newest = self._newest
-        # Without a move, a new take only reaches further, so the old one serves until it is overtaken.
+        # Without a move, a new simulation only reaches further, so the old one serves until it is overtaken.
         is_better = newest.reached_ns >= self._shown.reached_ns or not self._shown.shows(self.game.moves, self.now_ns)
         if is_better and newest.shows(self.game.moves, self.now_ns):
-            self._shown, self.rows = newest, newest.recorder.rows()
+            self._shown = newest
+            self.rows = newest.recorder.rows()
         if not (self.is_paused or self.waits_for):
             self._go_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
         super().advance()
@@ -285,11 +297,15 @@ class Simulated(Engine):
     def _take_back(self, action: str) -> None:
         """Take back all moves, the player's operations, or the last move."""
         if action == "reset":
-            self.is_paused, self.now_ns, self.game.moves = False, opening_ns(self.game.plan), []
+            self.is_paused = False
+            self.now_ns = opening_ns(self.game.plan)
+            self.game.moves = []
         elif action == "load-on":
             self.game.turn_load_on()
         elif moves := [move for move in self.game.moves if move.time_ns <= self.now_ns]:
-            self.is_paused, self.now_ns, self.game.moves = True, moves[-1].time_ns - 1, moves[:-1]
+            self.is_paused = True
+            self.now_ns = moves[-1].time_ns - 1
+            self.game.moves = moves[:-1]
         else:
             raise MoveRefused("There is no move to undo.")
 
@@ -298,17 +314,20 @@ class Simulated(Engine):
             self.comparison.shows_remedy = bool(remedy)
         elif remedy in self.remedies:
             self._close_comparison()
-            self.is_paused, self._wanted_remedy = True, remedy
+            self.is_paused = True
+            self._wanted_remedy = remedy
         else:
             raise MoveRefused("That design cannot meet these moves.")
 
     def _close_comparison(self) -> None:
         if self.comparison:
-            self.is_paused, self.now_ns = True, self.comparison.left_at_ns
+            self.is_paused = True
+            self.now_ns = self.comparison.left_at_ns
             self.comparison = None
 
     def _saw_new_moves(self) -> None:
-        self.forecast, self.remedies = None, []
+        self.forecast = None
+        self.remedies = []
         self._status.interrupted = True
 
     def _seek(self, time_ns: float) -> None:
@@ -327,5 +346,6 @@ class Simulated(Engine):
         times_ns = [self.now_ns + NS_PER_S]
         for rows in self.view().rows:
             position = bisect_right(rows, self.now_ns, key=attrgetter("time"))
-            times_ns += [row.time for row in rows[position : position + 1]]
+            if position < len(rows):
+                times_ns.append(rows[position].time)
         return min(times_ns)

@@ -159,12 +159,12 @@ class Health:
 
         Those that have waited longest for a probe come first.
         """
-        return [
-            (route, key)
-            for route, key in self._key_failures
-            if self._failing_since_ns[route, key] <= since_ns
-            if (route.kind, key) in self._answered_keys and self.must_serve(route)
-        ]
+        failing = []
+        for route, key in self._key_failures:
+            has_ever_worked = (route.kind, key) in self._answered_keys
+            if has_ever_worked and self._failing_since_ns[route, key] <= since_ns and self.must_serve(route):
+                failing.append((route, key))
+        return failing
 
     def give_up_key(self, route: Route, key: Key) -> None:
         """Stop waiting for a key that the workload cannot probe."""
@@ -222,7 +222,9 @@ class Health:
         return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _successes_of(self, route: Route) -> Successes:
-        return self._successes[Route(ANY_NODE, route.kind) if self._serving == MustServe.AS_BEFORE else route]
+        if self._serving == MustServe.AS_BEFORE:
+            return self._successes[Route(ANY_NODE, route.kind)]
+        return self._successes[route]
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
@@ -299,7 +301,10 @@ class Health:
         return is_follower and not self.leader_to_ask(route)
 
     def _may_have_followers(self, kind: str) -> bool:
-        """For a program that declares nothing, some node must never have served this kind before the faults."""
+        """Return whether some nodes may leave this kind of operation to a leader.
+
+        If the program declares nothing, we assume so only if some node always failed this kind before the faults.
+        """
         if self._serving != MustServe.AS_BEFORE:
             return self._serving == MustServe.EVERY_NODE_OR_LEADER
         return any(
@@ -317,7 +322,9 @@ class Health:
         [leader] = serving_nodes
         # What used to succeed at this node must succeed at its successor. Refusals are not enough.
         has_taken_over = self._successes_of(Route(leader, route.kind)).has_succeeded
-        return leader if has_taken_over or not self._successes_of(route).has_succeeded else None
+        if not has_taken_over and self._successes_of(route).has_succeeded:
+            return None
+        return leader
 
     def _may_be_follower(self, route: Route) -> bool:
         """Return whether the last error of a route can mean "not the leader"."""

@@ -10,6 +10,7 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.runner.plan import Plan
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, MissingRequirement, NeedsSetting, RunError
+from chaosctl.support.text import as_clause
 
 
 class RunResult(msgspec.Struct, frozen=True):
@@ -51,7 +52,9 @@ class Failed(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def first_line(self) -> str:
-        return self.error.partition("\n")[0].removesuffix(".")
+        """The error without the logs below it, for another sentence to quote."""
+        first_line, _, _logs = self.error.partition("\n")
+        return as_clause(first_line)
 
     def as_exception(self) -> ChaosctlError:
         if self.override:

@@ -108,7 +108,10 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure
                 by_seed[position] = _round_for_storage(value)
     verdicts = [_seed_verdict(result) for result in results]
     finished = [result for result in results if isinstance(result, SeedResult)]
-    bounds = {name: round(bound, 6) for name in metrics if (bound := median_upper_bound(name, finished))}
+    bounds = {}
+    for name in metrics:
+        if bound := median_upper_bound(name, finished):
+            bounds[name] = round(bound, 6)
     return Baseline(
         format=FORMAT_VERSION, experiment=experiment_toml, seeds=verdicts, metrics=metrics, upper_bounds=bounds
     )
@@ -172,7 +175,7 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
     `code_folder` is where the user's Python files are now, by default beside the baseline.
     """
     baseline = _decode(path)
-    if {len(baseline.seeds), *map(len, baseline.metrics.values())} != {len(SEEDS)}:
+    if len(baseline.seeds) != len(SEEDS) or any(len(values) != len(SEEDS) for values in baseline.metrics.values()):
         raise BadInput(f"{path}: this baseline does not have {len(SEEDS)} seeds. Save a new one.")
     folder = code_folder or str(path.parent.resolve())
     text = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"

@@ -39,7 +39,7 @@ from chaosctl.search.baseline import SEEDS, Baseline, SeedVerdict, from_results,
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
-from chaosctl.support.text import plural
+from chaosctl.support.text import as_clause, plural
 
 SCREENING_SEEDS = range(5)
 
@@ -114,14 +114,16 @@ def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
     written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
     chosen = written | {("workload", "kind"), ("workload", "rate")}
     for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
-        is_name_of_fault = (path[0], *path[2:]) == ("faults", "name")
-        if path[0] not in IGNORED_KEYS and not is_name_of_fault:
-            yield BaselineEdit(
-                key=path_text(path) if path in written else f"the default of {path_text(path)}",
-                before="" if old is None else toml_text(old),
-                now="" if new is None else toml_text(new),
-                is_comparable=path[0] in COMPARABLE_KEYS or path not in chosen,
-            )
+        table = path[0]
+        is_name_of_fault = table == "faults" and path[2:] == ("name",)
+        if table in IGNORED_KEYS or is_name_of_fault:
+            continue
+        yield BaselineEdit(
+            key=path_text(path) if path in written else f"the default of {path_text(path)}",
+            before="" if old is None else toml_text(old),
+            now="" if new is None else toml_text(new),
+            is_comparable=table in COMPARABLE_KEYS or path not in chosen,
+        )
 
 
 def _with_defaults(plan: Plan) -> TomlTable:
@@ -160,7 +162,8 @@ def find_changes(
     metric_changes = [_metric_change(name, before, now, tolerance, metric_alpha) for name in names]
     for change in filter(None, metric_changes):
         if change.is_worse and change.what in INTERNAL_WORK and change.what not in named:
-            change.is_worse, change.is_internal = False, True
+            change.is_worse = False
+            change.is_internal = True
     changes = [*_verdict_changes(before, now), *filter(None, metric_changes)]
     return sorted(changes, key=lambda change: (not change.is_worse, _importance(change), -_relative_size(change)))
 
@@ -176,7 +179,7 @@ def _verdict_changes(before: Baseline, now: Baseline) -> Iterator[BaselineChange
         has_changed = (old.verdict, old.as_expected, old.violated) != (new.verdict, new.as_expected, new.violated)
         if has_changed or new.is_suspected:
             is_worse = _is_verdict_worse(old, new, is_trend_significant=is_trend_significant)
-            why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
+            why = f"was {old.verdict}, now {new.verdict}: {as_clause(new.why)}"
             yield BaselineChange(what="verdict", phase="all", is_worse=is_worse, seed=seed, why=why)
 
 
@@ -199,7 +202,8 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
     metric, phase, slices = MetricKey.parse(name)
     old = before.sample(name, len(now.seeds))
     new = now.sample(name, len(now.seeds))
-    old_bounds, new_bounds = before.seeds_with_lower_bound(name, old), now.seeds_with_lower_bound(name, new)
+    old_bounds = before.seeds_with_lower_bound(name, old)
+    new_bounds = now.seeds_with_lower_bound(name, new)
     if (old, old_bounds) == (new, new_bounds):
         return None
     change = BaselineChange(
@@ -241,8 +245,10 @@ def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: 
 
     old_median, new_median = median(old.values()), median(new.values())
     is_share_of_successes = change.unit == "share" and sign < 0
-    allowed = tolerance * (1 - old_median if is_share_of_successes else abs(old_median))
-    if sign * (new_median - old_median) <= allowed + EPSILON or 0 < new_median <= change.upper_bounds[0]:
+    scale = 1 - old_median if is_share_of_successes else abs(old_median)  # See DEFAULT_TOLERANCE.
+    is_tolerated = sign * (new_median - old_median) <= tolerance * scale + EPSILON
+    old_upper_bound, _ = change.upper_bounds
+    if is_tolerated or 0 < new_median <= old_upper_bound:
         return change
 
     higher, lower = (new, old) if sign > 0 else (old, new)
@@ -270,7 +276,7 @@ def _judge_lower_bounds(change: BaselineChange, old: set[int], new: set[int], al
         return change
     is_worse = len(new) > len(old) and _are_more_worse(len(new - old), len(old - new), alpha)
     why = f"only a lower bound in {len(new)} {plural(len(new), 'seed')}, and in {len(old)} before"
-    seed = min(new - old or new)
+    seed = min(new - old, default=min(new))
     return replace(change, is_worse=is_worse, why=why, seed=seed, seed_before=None, seed_now=None, spread=None)
 
 

@@ -102,6 +102,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
         """Return the verdict and metrics of a run. What only sweeps need, such as the times, stays 0."""
         verdict = run.verdict
         values = dict(_values_by_key(run.metrics))
+        effective_faults = [row for row in run.recording.faults if row.phase == "healed" and row.touched]
         return cls(
             seed=seed,
             verdict=str(verdict.verdict),
@@ -115,7 +116,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
             upper_bounds={key: value.upper_bound for key, value in values.items() if value.bounds},
             is_disturbed=bool(verdict.disturbance),
             is_complete=run.recording.complete,
-            faults=dict(Counter(row.kind for row in run.recording.faults if row.phase == "healed" and row.touched)),
+            faults=dict(Counter(row.kind for row in effective_faults)),
             folder=str(run.folder or ""),
         )
 
@@ -129,7 +130,8 @@ class SeedResult(msgspec.Struct, kw_only=True):
 
 def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
     """Return the median of a time's upper bounds, or 0 for a value without bounds."""
-    return median([result.upper_bounds[key] for result in results if key in result.upper_bounds] or [0])
+    bounds = [result.upper_bounds[key] for result in results if key in result.upper_bounds]
+    return median(bounds) if bounds else 0
 
 
 def run_seed(job: SeedJob) -> SeedResult:
@@ -207,17 +209,22 @@ def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     result = SeedResult.of_run(job.seed, run)
     if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:
         result.why = run.verdict.why_without_advice  # The advice is about a file that the user has not written.
+    election_count = event_counts[recording.info.leader_event or ""]
     return msgspec.structs.replace(
         result,
         schedule=job.schedule,
-        leader_changes=max(0, event_counts[recording.info.leader_event or ""] - 1),
+        leader_changes=max(0, election_count - 1),  # The first leader replaces nobody.
         missed=missed,
         simulated_s=recording.info.end_ns / NS_PER_S,
     )
 
 
 def _missed_steps(subject: Subject, events: Collection[str]) -> dict[str, list[str]]:
+    """Return the messages, events and points of the subject that did not occur in its run."""
     points = {point.partition(":")[0] for point in subject.passed_points()}
     messages = {point.split(".")[-1] for point in points if point.count(".") == 2}  # Such as "voter.send.vote".
     seen = {"messages": messages, "events": events, "points": points}
-    return {kind: [name for name in names if name not in seen[kind]] for kind, names in subject.steps().items()}
+    missed = {}
+    for kind, names in subject.steps().items():
+        missed[kind] = [name for name in names if name not in seen[kind]]
+    return missed

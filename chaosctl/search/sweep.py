@@ -123,14 +123,14 @@ class Sweep:
             self.is_interrupted = True
 
     def ends_at(self, result: SeedResult | JobFailure) -> bool:
-        """Return whether no run follows this result. A search for an expected failure goes on after another one."""
+        """Return whether the sweep stops here. A search for an expected failure goes on past any other failure."""
         if self.options.swarm and isinstance(result, SeedResult) and result.verdict == "fail":
             return result.as_expected or self.experiment.expect.verdict != "fail"
         return self.options.until_fail and _is_failure(result)
 
     @property
     def deciding_results(self) -> list[SeedResult]:
-        """The runs of which enough need a verdict: the seeds, or without any the single faults.
+        """The runs among which the unknown ones are counted: the seeds or, if there are none, the single faults.
 
         Counted together, thousands of quick single faults would hide that no seed had a verdict.
         """
@@ -179,7 +179,8 @@ class Sweep:
         grouped: dict[str, list[SeedResult]] = {}
         for result in self.with_verdict("fail"):
             grouped.setdefault(", ".join(result.violated), []).append(result)
-        return dict(sorted(grouped.items(), key=lambda item: (-len(item[1]), item[0])))
+        names = sorted(grouped, key=lambda name: (-len(grouped[name]), name))
+        return {name: grouped[name] for name in names}
 
     def rate_bound(self) -> float | None:
         """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected.
@@ -211,12 +212,14 @@ class Sweep:
             noun = "seed"
 
         if suspected := self.suspected_seeds:
-            share = f"{len(suspected):,} of {len(self.results):,} {'runs' if self.options.swarm else 'seeds'}"
+            runs = "runs" if self.options.swarm else "seeds"
+            share = f"{len(suspected):,} of {len(self.results):,} {runs}"
             return [f"{share} may have found a bug, first seed {min(suspected)}"]
         total = len(self.deciding_results)
         if total == 0:
-            limit = "" if self.options.seconds is None or self.is_interrupted else f" within {self.options.seconds:g} s"
-            return [f"No {noun} finished{limit}"]
+            if self.options.seconds is None or self.is_interrupted:
+                return [f"No {noun} finished"]
+            return [f"No {noun} finished within {self.options.seconds:g} s"]
 
         unknown = sum(result.verdict == "unknown" for result in self.deciding_results)
         allowed = self._allowed_unknown_share()
@@ -235,7 +238,8 @@ class Sweep:
         never: dict[str, list[str]] = {}
         for result in self.results:
             for kind, names in result.missed.items():
-                never[kind] = [name for name in never.get(kind, names) if name in names]
+                missed_so_far = never.get(kind, names)
+                never[kind] = [name for name in missed_so_far if name in names]
         return never
 
     @property
@@ -331,6 +335,9 @@ def sweep(
 TURN_S = 5.0
 """For so long the workers get only single faults, and then only seeds."""
 
+MIN_TURNS = 4
+"""A short time limit shortens the turns, so that this many fit."""
+
 
 class SweepRunner:
     """Gives jobs to the workers and adds their results to `state`. It takes from the log what has run before."""
@@ -352,7 +359,7 @@ class SweepRunner:
         """Run the seeds of the sweep, in turns with the jobs that have a schedule."""
         options = self.state.options
         resumed = [result for result in self._logged if result.schedule is None and options.includes(result.seed)]
-        turn_s = TURN_S if seconds is None else min(TURN_S, seconds / 4)
+        turn_s = TURN_S if seconds is None else min(TURN_S, seconds / MIN_TURNS)
         jobs = _in_turns(turn_s, iter(schedules), seed_jobs(self.state.experiment, options))
         self._run([*self._logged_results_of(schedules), *resumed], jobs, seconds)
 
@@ -407,7 +414,8 @@ def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
 
 
 def seed_jobs(experiment: Experiment, options: SweepOptions) -> Iterator[SeedJob]:
-    experiment_toml, fixed_keys = dump(experiment), fixed_keys_of(experiment)
+    experiment_toml = dump(experiment)
+    fixed_keys = fixed_keys_of(experiment)
     return (SeedJob(experiment_toml, seed, options.swarm, fixed_keys) for seed in options.seeds())
 
 
@@ -448,7 +456,8 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
     state.experiment.code.activate()  # Load the user's Python files: they define the units of the user's own metrics.
     code = state.exit_code
 
-    runs_by_kind, faults_by_kind = Counter[str](), Counter[str]()
+    runs_by_kind = Counter[str]()
+    faults_by_kind = Counter[str]()
     untried_single_faults = state.single_fault_count
     for result in state.results:
         faults_by_kind.update(result.faults)
@@ -512,6 +521,7 @@ def _system_text(state: Sweep) -> str:
 
 
 def _is_chosen(key: str, state: Sweep) -> bool:
+    """Return whether each seed chooses its own value of this key."""
     return state.options.swarm and key in (*state.experiment.swarm, *state.offers)
 
 
@@ -532,12 +542,14 @@ def _failure_group(violates: str, group: list[SeedResult], folders: Mapping[str,
     failures: FailureGroup = {**_seed_group(group), "violates": violates, "details": group[0].details, "file": ""}
     if folder := folders.get(violates):
         name = REPRODUCTION_FILE if (folder / REPRODUCTION_FILE).exists() else EXPERIMENT_FILE
-        failures["run"], failures["file"] = str(folder), str(folder / name)
+        failures["run"] = str(folder)
+        failures["file"] = str(folder / name)
     return failures
 
 
 def _seed_group(group: list[SeedResult]) -> SeedGroup:
-    first, seeds = group[0], [result.seed for result in group]
+    first = group[0]
+    seeds = [result.seed for result in group]
     fault = "" if first.schedule is None else describe_schedule(first.schedule)
     return {"count": len(group), "why": first.why, "seeds": seeds, "fault": fault, "run": first.folder}
 

@@ -42,8 +42,12 @@ MAX_FIRST_TRIALS = 150
 """Without `--time`, the search ends after so many trials, however many files a program has."""
 
 MAX_MISSES = 2
+"""A case whose point has never come is given up after this many trials."""
+
 MAX_CRASHES_IN_CHAIN = 3
+
 MAX_NTH = 8
+"""A trial crashes the node at the `nth` pass of its point, which is drawn from 1 up to this limit."""
 
 DOWN_S = 0.05
 """The node is back before the others miss it."""
@@ -160,17 +164,21 @@ class PointSearch:
 
     def survey(self) -> list[PlannedCrash]:
         """Return the first run. It does all twice, at both ends of a cluster, to show which names are made up."""
-        system, trials = self.experiment.system, []
+        system = self.experiment.system
+        trials = []
         for name in watched_services(system):
-            ends = system.replicas()[name][0], system.replicas()[name][-1]
-            actions = {key: each for key, each in system.services[name].actions.items() if not each.leave_out}
-            for (action, table), node in product(actions.items(), ends):
-                if not table.start:  # That would be an upgrade, after which another program runs.
-                    trials.append(PlannedCrash("leader" if table.leader_only else node, action))
-            trials += [PlannedCrash(node, points=(ANY_MOMENT,)) for node in ends]
+            nodes = system.replicas()[name]
+            first, last = nodes[0], nodes[-1]
+            for action, table in system.services[name].actions.items():
+                if table.leave_out or table.start:  # With `start` it is an upgrade, after which another program runs.
+                    continue
+                targets = ("leader", "leader") if table.leader_only else (first, last)
+                trials += [PlannedCrash(target, action) for target in targets]
             trials += [
-                PlannedCrash(ends[0], points=(CLEAN_STOP,)),
-                PlannedCrash(ends[1], points=(ANY_MOMENT, CLEAN_STOP)),
+                PlannedCrash(first, points=(ANY_MOMENT,)),
+                PlannedCrash(last, points=(ANY_MOMENT,)),
+                PlannedCrash(first, points=(CLEAN_STOP,)),
+                PlannedCrash(last, points=(ANY_MOMENT, CLEAN_STOP)),
             ]
         # A trial whose point never comes watches the nodes under the load alone.
         under_load = PlannedCrash(trials[-1].target, points=(NEVER.point or "",), nth=NEVER.nth)
@@ -283,7 +291,7 @@ class PointSearch:
         return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
 
     def _rank(self, case: CrashCase) -> TrialOrder:
-        """A trial with the sole copy takes several times as long, so at first only few points get one."""
+        """Return how early a case is tried. A trial with the sole copy is slow, so at first only few points get one."""
         step = case.point.step
         if case.point.needs_more_time:
             return TrialOrder.CONTENT
@@ -293,13 +301,17 @@ class PointSearch:
         return TrialOrder.FIRST if is_first else TrialOrder.SOLE_COPY
 
     def _first_visits(self, case: CrashCase) -> int:
-        """One crash may come just when there is nothing to lose. A replica has the sole copy for its second one."""
+        """Return how many trials a case gets in a search without `--time`.
+
+        A point after a removal gets two, because one crash may come just when there is nothing to lose. In a replicated
+        service, the case with the sole copy serves as the second.
+        """
         if self._rank(case) is not TrialOrder.FIRST:
             return 0
         return 2 if case.point.follows_removal and case.point.service != self._replicated_service else 1
 
     def _attempts(self, case: CrashCase) -> int:
-        """A miss counts only after a hit. Before that, the case keeps its turn until it is given up."""
+        """Return how often a case was tried. It is 0 until a hit, so that a missed case keeps its turn."""
         if not self._hits[case]:
             return 0
         return self._hits[case] + self._misses[case]

@@ -61,7 +61,10 @@ MIN_RUN_S = 5.0
 REPRODUCTION_VISITS = 3
 """A saved trial comes this often in its file, because one crash may come just when there is nothing to lose."""
 
-DEFAULT_PLAN, CRASHES_AT_POINTS, DRAWN_STEPS = "the default plan", "crash points", "random faults"
+# The kinds of run.
+DEFAULT_PLAN = "the default plan"
+CRASHES_AT_POINTS = "crash points"
+DRAWN_STEPS = "random faults"
 
 NEEDS_SECCOMP = "to see the calls of a program, chaosctl needs seccomp's user notifications, which this machine lacks"
 
@@ -109,7 +112,7 @@ class _Series:
 
     def run(self, drawn_count: float) -> None:
         """Run the default plan to its end, and then the others until a limit is reached, or one fails."""
-        if drawn_count:  # What keeps such a run from loading must not show only after the first one.
+        if drawn_count:  # Load a drawn run now, so that the user need not wait for the first run to see an error.
             drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
         first = self._run_to_verdict(self.first_plan, DEFAULT_PLAN)
         self._save_reproduction(first)
@@ -134,7 +137,7 @@ class _Series:
             elif has_points and left_for_points_s > 0:
                 self._try_points(min(left_s, left_for_points_s))
             elif may_draw:
-                self._run_drawn_steps(number, min(RUN_S, left_s) // 1)
+                self._run_drawn_steps(number, min(RUN_S, left_s) // 1)  # In whole seconds.
                 number += 1
             else:
                 return
@@ -236,7 +239,8 @@ class _Series:
         self.display.say(f"{plan.experiment.name}: after {self.state.wall_s:.0f} s, running {what}")
         started_s = monotonic()
         run = self.display.watch_run(replace(plan, origin=None))
-        wall_s, load_s = monotonic() - started_s, run.recording.info.load_end_ns / NS_PER_S
+        wall_s = monotonic() - started_s
+        load_s = run.recording.info.load_end_ns / NS_PER_S
         self.state.wall_s += wall_s
         self._spent_s[kind] += wall_s
         self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
@@ -331,9 +335,11 @@ def _blamed_step(run: RunResult) -> int | None:
     """Return the number of the step that the report blames, or else of the last one that ran; None if none did."""
     starts_ns = [fault.start_ns for fault in blamed_faults(read_run(run.folder))] if run.folder else []
     step_ends = events_of(run.recording, StepEnded)
-    if not starts_ns:
-        return step_ends[-1].number if step_ends and run.recording.complete else None
-    return next((event.number for event in step_ends if event.time >= max(starts_ns)), None)
+    if starts_ns:
+        return next((event.number for event in step_ends if event.time >= max(starts_ns)), None)
+    if step_ends and run.recording.complete:
+        return step_ends[-1].number
+    return None
 
 
 def _without_number(name: str) -> str:

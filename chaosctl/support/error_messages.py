@@ -31,6 +31,7 @@ from chaosctl.support.errors import (
     ChaosctlError,
     Diagnostic,
     RunError,
+    UserCodeError,
 )
 
 if sys.platform in ("linux", "darwin"):
@@ -73,7 +74,7 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
             if isinstance(exception, error_type):
                 return exception
     if is_in_user_code(error):
-        return RunError(blame(error))
+        return UserCodeError(blame(error))
 
     for exception in exceptions:
         if problem := _describe_machine_problem(exception):

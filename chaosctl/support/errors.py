@@ -4,6 +4,7 @@
     ├── BadInput            the user's file, option or folder is wrong: exit 2, all diagnostics at once
     │   └── NeedsSetting    the run has shown that the file lacks a setting, which `run` and `explore` then add
     ├── RunError            the run itself could not be carried out: exit 3
+    │   └── UserCodeError   the cause is an exception in the user's own Python file
     └── MissingRequirement  a server or driver is not installed, so the verdict is unknown: exit 4
 
 CI jobs rely on the exit codes: 1 always means a regression in the user's system. Python exits with 1 on an uncaught
@@ -115,6 +116,10 @@ class RunError(ChaosctlError):
     """The run could not be completed, for example because a node did not start or the disk is full."""
 
 
+class UserCodeError(RunError):
+    """An exception came through a file of the user. The message has its place, so no log needs to be quoted."""
+
+
 class MissingRequirement(ChaosctlError):
     """A server or a driver that the run needs is not installed; the message says what to install."""
 
@@ -181,9 +186,6 @@ NODE_EXIT_PREFIX = "chaosctl node: "
 
 ADAPTER_EXIT_PREFIX = "chaosctl: "
 """An adapter gives up, for example because its service never became ready."""
-
-NOT_READY = "the service was not ready after"
-"""What an adapter says when it gives up at `start_timeout`."""
 
 SERVICE_EXIT_PREFIX = "chaosctl adapter: "
 """An adapter exits because its service did. The cause is in the service's own output."""

@@ -46,6 +46,11 @@ def as_sentence(text: str) -> str:
     return text if text.endswith((".", "?")) else f"{text}."
 
 
+def as_clause(text: str) -> str:
+    """Return a message without its last full stop, so that another sentence can quote it."""
+    return text.removesuffix(".")
+
+
 def plural(count: float, noun: str) -> str:
     """Return a regular noun in the form that follows `count`: "check" after 1, otherwise "checks"."""
     return noun if count == 1 else f"{noun}s"

@@ -116,8 +116,8 @@ PAXOS = (
         edits=(
             Edit(
                 "Proposer.prepare",
-                old="self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
-                new='self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
+                old="self.ballot = (self.round, self.node_id)",
+                new='self.ballot = (self.round, "")',
             ),
         ),
         check="one-value-a-ballot",
@@ -328,8 +328,8 @@ PAXOS_CONTROLS = (
         edits=(
             Edit(
                 "Proposer.prepare",
-                old="self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
-                new='self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
+                old="self.ballot = (self.round, self.node_id)",
+                new='self.ballot = (self.round, "")',
             ),
             Edit(
                 "Acceptor.on_prepare",

@@ -187,7 +187,7 @@ def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
 def test_a_saturated_run_ends_early_and_starts_again_more_slowly(monkeypatch, tmp_path):
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
     monkeypatch.setattr(delays, "core_count", lambda: 0.001)  # Any work is too much for so little CPU.
-    monkeypatch.setattr(delays, "RESTLESS_SHARE", 0)
+    monkeypatch.setattr(delays, "BUSY_SHARE", 0)
     runs, notices = [], []
 
     def run_first_only(*arguments):

@@ -39,25 +39,30 @@ class CitedRows(TypedDict, total=False):
     faults: tuple[int, ...]
 
 
-def timed_evidence(text: str, time_ns: int, suffix: str = "", **rows: Unpack[CitedRows]) -> Evidence:
-    """Return evidence that reads "TEXT at 1.250 s", followed by `suffix`."""
+def timed_evidence(
+    text: str, time_ns: int, suffix: str = "", *, comma: bool = False, **rows: Unpack[CitedRows]
+) -> Evidence:
+    """Return evidence that reads "TEXT at 1.250 s", followed by `suffix`.
+
+    Set `comma` if the time must be set apart from the text, as in "n1 answered 5, at 1.250 s".
+    """
     # A table shows the time in a column of its own, and so uses a second text without it. For a time before 0 we leave
     # that text empty. The table then uses the full text, which explains the negative time with "during the start".
-    # `text` may end with the comma that closes an aside, which is needed only if the time follows.
-    untimed = f"{text}{suffix}".rstrip(",") if time_ns >= 0 else ""
-    return Evidence(f"{text} {at_time(time_ns)}{suffix}", time_ns=time_ns, untimed_text=untimed, **rows)
+    untimed = f"{text}{suffix}" if time_ns >= 0 else ""
+    separator = ", " if comma else " "
+    return Evidence(f"{text}{separator}{at_time(time_ns)}{suffix}", time_ns=time_ns, untimed_text=untimed, **rows)
 
 
-def event_evidence(event: RecordedEvent, text: str) -> Evidence:
+def event_evidence(event: RecordedEvent, text: str, *, comma: bool = False) -> Evidence:
     """Cite an event. The text "voted for n1" becomes "n2 voted for n1 at 0.202 s"."""
     restarts = incarnation_of(event)
     node = f"{event.node} (after restart {restarts})" if restarts else event.node
-    return timed_evidence(f"{node} {text}", event.time, events=(event.id,) if event.id else ())
+    return timed_evidence(f"{node} {text}", event.time, comma=comma, events=(event.id,) if event.id else ())
 
 
-def operation_evidence(operation: Operation, text: str) -> Evidence:
+def operation_evidence(operation: Operation, text: str, *, comma: bool = False) -> Evidence:
     """Cite a client's request or the answer to it. Its time is appended to the text."""
-    return timed_evidence(text, operation.time, operations=(operation.index,))
+    return timed_evidence(text, operation.time, comma=comma, operations=(operation.index,))
 
 
 # Parts of sentences.

@@ -57,7 +57,7 @@ class InvariantCheck:
                 continue
             if change.too_large:
                 why = (
-                    f"It was checked only until the variables of {row.node} exceeded {MAX_VARIABLES_BYTES >> 10} KiB "
+                    f"It was checked only until the variables of {row.node} exceeded {MAX_VARIABLES_BYTES // 1024} KiB "
                     f"{at_time(row.time)}."
                 )
                 advice = f'Lower workload.rate or duration, or show less of "{change.too_large}".'
@@ -70,12 +70,13 @@ class InvariantCheck:
             last_rows |= {(row.node, edit.path[0]): row for edit in change.edits}
             if without_values:
                 continue
-            change_count += not change.is_first
+            if not change.is_first:
+                change_count += 1
             in_order = {node: nodes[node] for node in info.vocabulary.nodes_with_variables}
             if not holds(self._invariant, in_order):
                 why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
-                rule = " ".join((inspect.getdoc(self._invariant) or "").partition("\n\n")[0].split())
-                why += f" The rule: {as_sentence(rule)}" if rule else ""
+                if rule := _rule_of(self._invariant):
+                    why += f" The rule: {as_sentence(rule)}"
                 if self._pattern.broker(info.options):  # Its messages can overtake the variables of their sender.
                     return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
                 return violated(why, *self._evidence(in_order, last_rows, row))
@@ -95,13 +96,26 @@ class InvariantCheck:
         self._invariant({node: _watched(variables, read[node]) for node, variables in nodes.items()})
         evidence = []
         for node, variables in nodes.items():
-            values = read[node] or (vars(variables) if node == culprit.node else {})
+            if node == culprit.node:
+                values = read[node] or vars(variables)
+                rows = [culprit]
+            else:
+                values = read[node]
+                rows = [last_rows[node, name] for name in values]
             if values:
-                rows = [culprit] if node == culprit.node else [last_rows[node, name] for name in values]
                 row = max(rows, key=lambda row: row.time)
                 words = ", ".join(f"{name} = {value_words(value)}" for name, value in values.items())
                 evidence.append(timed_evidence(f"{node} has {words}", row.time, events=(row.id,)))
-        return sorted(evidence, key=lambda each: (culprit.id not in each.events, -(each.time_ns or 0)))
+
+        # The culprit comes first even if another change has the same time.
+        return sorted(evidence, key=lambda each: (culprit.id in each.events, each.time_ns or 0), reverse=True)
+
+
+def _rule_of(invariant: Invariant) -> str:
+    """Return the first paragraph of an invariant's docstring as one line, or "" if it has none."""
+    docstring = inspect.getdoc(invariant) or ""
+    first_paragraph, _, _ = docstring.partition("\n\n")
+    return " ".join(first_paragraph.split())
 
 
 def _watched(variables: Variables, read: dict[str, Any]) -> Variables:

@@ -31,7 +31,8 @@ class Sent:
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if any(not self.operations or row.f in self.operations for row in recording.operations):
             return None
-        return too_few_operations(recording, f"Clients sent no {' or '.join(self.operations) or 'operations'}.")
+        wanted = " or ".join(self.operations) or "operations"
+        return too_few_operations(recording, f"Clients sent no {wanted}.")
 
 
 class Succeeded:

@@ -39,7 +39,7 @@ def is_backlog_draining(recording: Recording, time_ns: int) -> bool:
 
 @cached_per_recording
 def _completions_of_queued_work(recording: Recording) -> list[int]:
-    """Return their times in order. Work that a node completes again is no progress, and does not count."""
+    """Return when each piece of queued work was completed, in order. If a node repeats one, that is no progress."""
     calm_since_ns = Phases.of(recording).faults_end_ns or 0
     began_ns: dict[str, int] = {}
     completed: set[tuple[str, str]] = set()

@@ -3,7 +3,7 @@
 Checks use this to see why a node could not answer, and reports to draw it. The runner, which starts and kills the
 nodes, records three events that make one `NodeDowntime`:
 
-    event      Killed or Exited     Started      Ready
+    event          Killed or Exited     Started      Ready
     NodeDowntime   died_ns ──────────── started_ns ─ ready_ns
 
 A step that never came, as when a node is not restarted, has the time END_OF_TIME.
@@ -64,11 +64,12 @@ def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
     A pause holds only the process that it finds, so a restart frees the node even while the fault goes on.
     """
     starts_ns = [downtime.started_ns for downtime in downtimes_of(recording).get(node, ())]
-    pauses = [
-        (fault.start_ns, min(fault.end_ns, fault.row.resume_ns, *(ns for ns in starts_ns if ns > fault.start_ns)))
-        for fault in fault_periods(recording, END_OF_TIME)
-        if fault.row.fault.stops_node_as == "paused" and node in fault.row.targets
-    ]
+    pauses = []
+    for fault in fault_periods(recording, END_OF_TIME):
+        if fault.row.fault.stops_node_as == "paused" and node in fault.row.targets:
+            restarts_ns = [start_ns for start_ns in starts_ns if start_ns > fault.start_ns]
+            end_ns = min(fault.end_ns, fault.row.resume_ns, *restarts_ns)
+            pauses.append((fault.start_ns, end_ns))
     return subtract_spans(span, pauses)
 
 
@@ -81,15 +82,20 @@ def own_exits(recording: Recording) -> list[Exited]:
     """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
     crashes = defaultdict(list)
     for fault in Phases.of(recording).faults:
-        for node in fault.row.targets if fault.row.is_crash_start else ():
+        if not fault.row.is_crash_start:
+            continue
+        for node in fault.row.targets:
             crashes[node].append(fault)
     killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
-    return [
-        event
-        for event in events_of(recording, Exited)
-        if (event.node, event.incarnation) not in killed
-        and not any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
-    ]
+
+    exits = []
+    for event in events_of(recording, Exited):
+        if (event.node, event.incarnation) in killed:
+            continue
+        is_during_crash = any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
+        if not is_during_crash:
+            exits.append(event)
+    return exits
 
 
 def _apply_event(event: RunnerEvent, downtimes: list[NodeDowntime]) -> None:

@@ -34,12 +34,13 @@ class ClusterState:
         ended: Iterable[FaultRow],
         down: Collection[str],
     ) -> None:
-        self._nodes, self._peers = nodes, peers
+        self._nodes = nodes
+        self._peers = peers
         self._dependencies = set(nodes).difference(peers)
-        self._stopped = {
-            *down,
-            *(node for row in active if row.fault.stops_node_as == "paused" for node in row.targets),
-        }
+        self._stopped = set(down)
+        for row in active:
+            if row.fault.stops_node_as == "paused":
+                self._stopped.update(row.targets)
         self._cuts = {(source, dest) for row in active for source, dest in row.cuts}
         self._disturbed_links = set(self._cuts)
         self._touched = set(self._stopped)
@@ -54,27 +55,36 @@ class ClusterState:
         """Return a healthy majority `among` these peers that lacks a leader. It is empty if there is none."""
         healthy = self._healthy_majority(among, preferred=last_leader)
         present = self._connected_with(healthy)
-        is_leader_half_alive = last_leader in present - self._healthy_majority(self._peers, preferred=last_leader)
+        half_alive = present - self._healthy_majority(self._peers, preferred=last_leader)
         may_hold_lock = leaders and self._dependencies  # A lock in another service need not expire.
         # A node that is heard, but hears no leader, deposes each one. Textbook Raft allows that (Ongaro, section 9.6).
         has_deaf_node = any(
             (node, other) in self._disturbed_links and (other, node) not in self._cuts
             for node, other in product(healthy, present - healthy)
         )
-        need_not_elect = is_leader_half_alive or may_hold_lock or has_deaf_node
-        return frozenset() if need_not_elect or present.intersection(leaders) else healthy
+        need_not_elect = last_leader in half_alive or may_hold_lock or has_deaf_node
+        has_leader = not present.isdisjoint(leaders)
+        if need_not_elect or has_leader:
+            return frozenset()
+        return healthy
 
     def absent_minority(self) -> frozenset[str]:
         """Return the peers that are away, if all the others are a healthy majority. Otherwise it is empty."""
         healthy = self._healthy_majority(self._peers)
         others = frozenset(self._peers) - healthy
-        return others if healthy and others.isdisjoint(self._connected_with(healthy)) else frozenset()
+        if healthy and others.isdisjoint(self._connected_with(healthy)):
+            return others
+        return frozenset()
 
     def _healthy_majority(self, among: Collection[str], preferred: str = "") -> frozenset[str]:
-        """Grow a group from each node in turn. In a maze of cuts that may miss a majority, but it invents none."""
+        """Return a healthy majority `among` these peers, or an empty set if none is found.
+
+        The search is greedy: it grows a group from each node in turn, beginning with `preferred`. If many links are
+        cut, it may miss a majority, but it never returns a wrong one.
+        """
         if not all(self._can_join(node, self._dependencies) for node in self._dependencies):
             return frozenset()
-        candidates = sorted(among, key=lambda node: (sum(node in link for link in self._disturbed_links), node))
+        candidates = sorted(among, key=lambda node: (self._disturbed_link_count(node), node))
         for first in sorted(candidates, key=lambda node: node != preferred):
             group: set[str] = set()
             for node in (first, *candidates):
@@ -84,16 +94,25 @@ class ClusterState:
                 return frozenset(group)
         return frozenset()
 
+    def _disturbed_link_count(self, node: str) -> int:
+        return sum(node in link for link in self._disturbed_links)
+
     def _can_join(self, node: str, group: set[str]) -> bool:
-        links = (link for other in group - {node} for link in ((node, other), (other, node)))
+        """Return whether no fault touches a node, or its links with a group."""
+        links = (link for other in group - {node} for link in _links_between(node, other))
         return node not in self._touched and self._disturbed_links.isdisjoint(links)
 
     def _connected_with(self, group: frozenset[str]) -> set[str]:
+        """Return a group with the running nodes to which it has a path. One direction of each link is enough."""
         found = list(group)
         for node in found:  # The list grows.
             others = set(self._nodes).difference(found, self._stopped)
-            found += [other for other in others if not {(node, other), (other, node)} <= self._cuts]
+            found += [other for other in others if not self._cuts.issuperset(_links_between(node, other))]
         return set(found)
+
+
+def _links_between(node: str, other: str) -> list[tuple[str, str]]:
+    return [(node, other), (other, node)]
 
 
 def _may_outlast_its_end(row: FaultRow) -> bool:
@@ -101,11 +120,20 @@ def _may_outlast_its_end(row: FaultRow) -> bool:
     fault = row.fault
     if isinstance(fault, Crash):
         return bool(fault.damage) or fault.disk == "wipe"
-    return (isinstance(fault, Operator) and not fault.adaptive) or (isinstance(fault, Command) and not fault.end)
+    if isinstance(fault, Operator):
+        return not fault.adaptive
+    return isinstance(fault, Command) and not fault.end
 
 
 def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, str]]:
     """Return the links that a fault of messages may affect. An end that is no plain list of nodes counts as all."""
-    ends = (row.targets, []) if row.fault.target else (row.sources, row.dests)
-    sources, dests = (end if end and set(end) <= set(nodes) else nodes for end in ends)
-    return [*product(sources, dests), *(product(dests, sources) if row.fault.target else ())]
+
+    def nodes_at(end: Sequence[str]) -> Sequence[str]:
+        if end and set(end) <= set(nodes):
+            return end
+        return nodes
+
+    if row.fault.target:
+        targets = nodes_at(row.targets)
+        return [*product(targets, nodes), *product(nodes, targets)]
+    return list(product(nodes_at(row.sources), nodes_at(row.dests)))

@@ -33,20 +33,26 @@ class FailedChange(NamedTuple):
 @cached_per_recording
 def committed_changes(recording: Recording) -> list[CommittedChange]:
     """Return the changes in order, each at the time when a leader first knew that it is committed."""
+    if not recording.info.membership.changes_members:
+        return []
     changes: list[CommittedChange] = []
-    members, last_index = set(recording.info.membership.members), 0
-    for event in events_of(recording, MembersCommitted) if recording.info.membership.changes_members else ():
+    members = set(recording.info.membership.members)
+    last_index = 0
+    for event in events_of(recording, MembersCommitted):
         if event.index > last_index:
             for node in sorted(members.symmetric_difference(event.members)):
                 changes.append(CommittedChange(event.time, node, event.members))
-            members, last_index = set(event.members), event.index
+            members = set(event.members)
+            last_index = event.index
     return changes
 
 
 def failed_changes(recording: Recording) -> list[FailedChange]:
     """Return the commands that had no effect, each with the reason."""
+    if not recording.info.membership.changes_members:
+        return []
     commands = []
-    for row in recording.faults if recording.info.membership.changes_members else ():
+    for row in recording.faults:
         if row.phase == "applied" and isinstance(row.fault, Operator) and row.fault.command in ("add", "remove"):
             commands.append((row, row.fault.command, row.fault.arguments["node"]))
 

@@ -34,13 +34,21 @@ class Membership:
         self._groups: dict[str, list[set[str]]] = {}
 
     def saw(self, change: MembersChanged) -> None:
-        self._groups[change.node] = [set(change.members), *([set(change.old_members)] if change.old_members else [])]
+        """Note the groups of which a node now needs a majority. During a joint consensus, there are two."""
+        groups = [set(change.members)]
+        if change.old_members:
+            groups.append(set(change.old_members))
+        self._groups[change.node] = groups
 
     def shortfall(self, node: str, backers: Collection[str]) -> Shortfall | None:
         """Return the backers that count and how many the node needs now, or None if it has enough."""
-        quorums = [(members, majority(len(members))) for members in self._groups.get(node, ())]
-        for members, quorum in quorums or [(set(backers), self._initial_quorum)]:
-            if len(counted := members.intersection(backers)) < quorum:
+        if node in self._groups:
+            quorums = [(members, majority(len(members))) for members in self._groups[node]]
+        else:  # Every backer counts.
+            quorums = [(set(backers), self._initial_quorum)]
+        for members, quorum in quorums:
+            counted = members.intersection(backers)
+            if len(counted) < quorum:
                 return Shortfall(sorted(counted), quorum)
         return None
 

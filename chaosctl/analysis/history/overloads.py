@@ -59,7 +59,7 @@ class Overload(NamedTuple):
         """Return the summary of one node's consecutive samples."""
         return cls(
             node=samples[0].node,
-            start_ns=max(0, samples[0].span[0]),
+            start_ns=max(0, _start_ns(samples[0])),
             end_ns=samples[-1].time,
             busy_share=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
             queue=max(sample.queue for sample in samples),
@@ -80,6 +80,11 @@ def overloads_of(recording: Recording) -> list[Overload]:
 def saturated_spans(recording: Recording) -> list[Span]:
     """Return the times in which some node was saturated, in order."""
     return merge_spans(sample.span for sample in events_of(recording, CpuUsed) if _is_saturated(sample))
+
+
+def _start_ns(sample: CpuUsed) -> int:
+    start_ns, _ = sample.span
+    return start_ns
 
 
 def _is_saturated(sample: CpuUsed) -> bool:
@@ -107,7 +112,8 @@ def _saturations(recording: Recording) -> Iterator[list[CpuUsed]]:
                 rest.append(sample)
             elif saturation:
                 yield saturation
-                saturation, rest = [], []
+                saturation = []
+                rest = []
         if saturation:
             yield saturation
 
@@ -121,11 +127,12 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
     if costly := _costly_span(saturated, unserved, to_ns(recording.info.timeout)):
         first_ns, last_ns = costly
     elif is_growing:  # Only the end of the load has kept it from costing something.
-        first_ns, last_ns = saturation[0].span[0], last_due_ns
+        first_ns = _start_ns(saturation[0])
+        last_ns = last_due_ns
     else:
         return None
 
-    samples = [sample for sample in saturation if first_ns < sample.time and sample.span[0] < last_ns]
+    samples = [sample for sample in saturation if first_ns < sample.time and _start_ns(sample) < last_ns]
     is_lasting = is_growing or any(call.deadline_ns >= last_due_ns for call in unserved)
     return Overload.of(samples, unserved=len(unserved), is_lasting=is_lasting)
 
@@ -143,13 +150,15 @@ def _costly_span(saturated: Sequence[CpuUsed], unserved: Sequence[Call], timeout
 
 def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
     """Return whether the queue is about as long as it has ever been at this time, and longer than chance explains."""
-    samples = [sample for sample in saturation if sample.span[0] < time_ns]
+    samples = [sample for sample in saturation if _start_ns(sample) < time_ns]
     if not samples or samples[-1].time < time_ns or not samples[-1].wait_ns:
         return False
     last = samples[-1]
-    handled_count = (last.time - samples[0].span[0]) * last.queue / last.wait_ns
-    chance = sqrt(handled_count)
-    return last.queue > max(CHANCE_DEVIATIONS * chance, max(sample.queue for sample in samples) - chance)
+    elapsed_ns = last.time - _start_ns(samples[0])
+    handled_count = elapsed_ns * last.queue / last.wait_ns  # By Little's law, the rate is the queue over the wait.
+    deviation = sqrt(handled_count)
+    longest_queue = max(sample.queue for sample in samples)
+    return last.queue > CHANCE_DEVIATIONS * deviation and last.queue > longest_queue - deviation
 
 
 def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[Call]:

@@ -111,12 +111,18 @@ class Phases(msgspec.Struct, frozen=True):
     @property
     def faults_start_ns(self) -> int | None:
         """When the first fault started; None without faults."""
-        return self.fault_spans[0][0] if self.fault_spans else None
+        if not self.fault_spans:
+            return None
+        start_ns, _ = self.fault_spans[0]
+        return start_ns
 
     @property
     def faults_end_ns(self) -> int | None:
         """When the last fault ended; None without faults."""
-        return self.fault_spans[-1][1] if self.fault_spans else None
+        if not self.fault_spans:
+            return None
+        _, end_ns = self.fault_spans[-1]
+        return end_ns
 
     def phase_at(self, time_ns: int) -> PhaseName:
         """Return the phase that a time lies in. A run without faults is "before" throughout."""
@@ -140,7 +146,7 @@ class Phases(msgspec.Struct, frozen=True):
         return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
 
     def cut_off_by_repair(self, spans: Sequence[Span], phase: str = ALL) -> list[Span]:
-        """Return those of these like waits that might never have ended without chaosctl's repair.
+        """Return the waits that might never have ended without chaosctl's repair. `spans` are waits of one kind.
 
         Such a wait began before the repair, and was not over before it. Ordinary work is under way at that moment too.
         So the wait must also be longer than each one that began and ended between the last fault's start and then.
@@ -151,8 +157,10 @@ class Phases(msgspec.Struct, frozen=True):
             return []
         since_ns = self.faults[-1].start_ns
         repair_ns = min(self.end_ns, *(fault.end_ns for fault in repaired))
-        ordinary_ns = max((end - start for start, end in spans if since_ns <= start and end < repair_ns), default=0)
-        return [(start, end) for start, end in spans if start < repair_ns <= end and end - start > ordinary_ns]
+        ordinary_lengths_ns = (end - start for start, end in spans if since_ns <= start and end < repair_ns)
+        longest_ordinary_ns = max(ordinary_lengths_ns, default=0)
+        open_at_repair = [(start, end) for start, end in spans if start < repair_ns <= end]
+        return [(start, end) for start, end in open_at_repair if end - start > longest_ordinary_ns]
 
     @property
     def named_sides(self) -> tuple[str, ...]:
@@ -215,7 +223,8 @@ def _sides_of(recording: Recording, partitions: list[FaultPeriod]) -> list[Side]
     While several partitions are active, a side is a group that none of them splits. For example, `a b | c d` and
     `a | b c d` together give the sides `a`, `b` and `c d`.
     """
-    nodes, regions = recording.info.nodes, recording.info.regions
+    nodes = recording.info.nodes
+    regions = recording.info.regions
     edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
     partitions_by_span: defaultdict[Span, list[FaultPeriod]] = defaultdict(list)
     for fault in partitions:

@@ -24,13 +24,14 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.faults.row import FaultRow
+from chaosctl.node.messages import HTTP_STATUS
 from chaosctl.support.extensions import FIRST_TRIAL_FLOW
 from chaosctl.support.registry import load
 
 CLIENT = "client"
 
 MAX_DECIDING_COMMITS = 4
-"""Before the fault, and after it."""
+"""How many commits `_deciding_commits` picks before the fault, and again after it."""
 
 Fate = Literal["confirmed", "empty", "failed", "lost", "unknown"]
 _FATES: dict[str, Fate] = {"": "confirmed", "empty ": "empty", "error ": "failed"}
@@ -114,7 +115,8 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
 def _first_request_id(recording: Recording, failed: CheckResult | None) -> str | None:
     attempts = attempts_of(recording)
     id_by_row = {attempt.row.index: attempt.key for attempt in attempts}
-    for evidence in failed.evidence if failed else ():
+    all_evidence = failed.evidence if failed else []
+    for evidence in all_evidence:
         for index in evidence.operations:
             if index in id_by_row:
                 return str(id_by_row[index])
@@ -193,15 +195,24 @@ def join_rows(rows: Iterable[MessageRow]) -> list[JoinedMessage]:
 
 
 def _pair_answers(messages: Iterable[JoinedMessage]) -> None:
+    """Set the `answer` of each call. Calls with the same key are answered in the order in which they were sent."""
     waiting: defaultdict[object, list[JoinedMessage]] = defaultdict(list)
     for message in messages:
-        sent = message.sent
-        client = (sent.dest, sent.in_reply_to) if sent.is_answer else (sent.process, sent.msg_id)
-        calls = waiting[(_exchange_of(sent), sent.type.split("answer to ", 1)[-1]) if sent.connection else client]
-        if not sent.is_answer:
+        calls = waiting[_pairing_key(message.sent)]
+        if not message.sent.is_answer:
             calls.append(message)
         elif calls:
             calls.pop(0).answer = message
+
+
+def _pairing_key(sent: MessageRow) -> object:
+    """Return what a call and its answer share: the exchange and the call's type, or the client and its `msg_id`."""
+    if sent.connection:
+        call_type = sent.type.split("answer to ", 1)[-1]  # The log has "COMMIT", and then "answer to COMMIT".
+        return _exchange_of(sent), call_type
+    if sent.is_answer:
+        return sent.dest, sent.in_reply_to
+    return sent.process, sent.msg_id
 
 
 def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[JoinedMessage]) -> list[FaultPeriod]:
@@ -281,7 +292,8 @@ def _hops_of(messages: Sequence[JoinedMessage], faults: Sequence[FaultPeriod], a
         first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         is_wrong = annotator.touches_wrong_data(sent, receiver)
-        attempt += annotator.is_retry(sent)
+        if annotator.is_retry(sent):
+            attempt += 1
         yield Hop(
             id=sent.id,
             start_ns=sent.time,
@@ -304,30 +316,42 @@ def _hops_of(messages: Sequence[JoinedMessage], faults: Sequence[FaultPeriod], a
 
 
 def _deciding_commits(messages: Sequence[JoinedMessage], annotator: Annotator) -> set[int]:
-    """Return the IDs of the last commit before the fault, and of the nearest ones that have a wrong table or it."""
-    hit = next((position for position, message in enumerate(messages) if message.fault_occurrences), 0)
-    exchanges = set()
+    """Return the IDs of the commits that may explain the outcome.
+
+    One is the last commit before the fault. The others are the nearest ones on either side of the fault whose exchange
+    met a fault, or wrote data that is wrong in the end.
+    """
+    suspect_exchanges = set()
     for message in messages:
         sent = message.sent
         if message.is_hit or (annotator.touches_wrong_data(sent, sent.dest) and not sent.type.startswith("SELECT")):
-            exchanges.add(_exchange_of(sent))
-    before, after = (
-        [each.sent for each in part if each.sent.commits and not each.sent.is_answer]
-        for part in (messages[:hit][::-1], messages[hit:])
-    )
+            suspect_exchanges.add(_exchange_of(sent))
+
+    first_hit = next((position for position, message in enumerate(messages) if message.fault_occurrences), 0)
+    # Both lists begin with the commit that is nearest to the fault.
+    before = _commits_among(reversed(messages[:first_hit]))
+    after = _commits_among(messages[first_hit:])
     deciding = before[:1]
     for commits in (before, after):
-        deciding += [sent for sent in commits if _exchange_of(sent) in exchanges][:MAX_DECIDING_COMMITS]
+        suspects = [sent for sent in commits if _exchange_of(sent) in suspect_exchanges]
+        deciding += suspects[:MAX_DECIDING_COMMITS]
     return {sent.id for sent in deciding}
+
+
+def _commits_among(messages: Iterable[JoinedMessage]) -> list[MessageRow]:
+    return [message.sent for message in messages if message.sent.commits and not message.sent.is_answer]
 
 
 def _fate_of(call: JoinedMessage, faults: Sequence[FaultPeriod]) -> Fate:
     if call.answer is None:
         return "lost" if call.is_lost else "unknown"
-    fate = _FATES.get(call.answer.sent.type.partition("answer to ")[0], "unknown")
+    prefix, _, _ = call.answer.sent.type.partition("answer to ")
+    fate = _FATES.get(prefix, "unknown")
     # A server that does not sync forgets what it has confirmed.
     crashes = [fault for fault in faults if fault.row.is_crash_start and call.sent.dest in fault.row.targets]
-    return "unknown" if fate == "confirmed" and any(call.sent.time <= each.start_ns for each in crashes) else fate
+    if fate == "confirmed" and any(call.sent.time <= crash.start_ns for crash in crashes):
+        return "unknown"
+    return fate
 
 
 def _is_routine(message: JoinedMessage) -> bool:
@@ -341,6 +365,7 @@ def _label_of(sent: MessageRow) -> str:
     """Return the label of a message. An answer to a client says only how the request has ended."""
     if sent.connection or not sent.is_answer:
         return sent.type
-    if http_status := re.search(rb'"status ([0-9]{3})"', bytes(sent.body)):
+    # The log may have only the start of a body, which is no valid JSON.
+    if http_status := re.search(f'"{HTTP_STATUS}":([0-9]+)'.encode(), bytes(sent.body)):
         return http_status[1].decode()
     return "error" if sent.type == "error" else "ok"

@@ -199,7 +199,8 @@ def last_activity_ns(recording: Recording) -> dict[str, int]:
 def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[Call]:
     """Leave out one failure for each transaction that was aborted meanwhile because it waited too long for a lock.
 
-    Clients of a healthy system collide. But then one of them wins, so that kind of operation must also have succeeded.
+    Such conflicts happen in a healthy system too. But there one client gets the lock, so a failure is left out only if
+    some operation of its kind has succeeded.
     """
     decisions = node_events(recording, "decided")
     aborts_ns = sorted(row.time for row in decisions if row.fields.get("cause") == "lock-timeout")
@@ -221,7 +222,7 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
 
 def _add_branches(transactions: dict[str, DistributedTransaction], node: str, events: list[TransactionEvent]) -> None:
     """Add one participant's events, in the order of emission, to its branch of each transaction."""
-    # A node may get a prepare twice, and refuse one copy. Its yes to the other one binds it, so that no is no vote.
+    # A node may get a prepare twice, and refuse one copy. Its yes to the other binds it, so we skip the refusal.
     voted_yes = {event.gid for event in events if isinstance(event, Prepared | ReadOnly)}
     for event in events:
         transaction = transactions.setdefault(event.gid, DistributedTransaction(event.gid))

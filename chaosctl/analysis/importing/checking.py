@@ -28,6 +28,7 @@ from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 
 CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
 """The checks that take a model. They get the whole history, even if it has many keys."""
@@ -56,12 +57,16 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
 
     imported = import_history(path)
     history = prepare_history(path, imported, options)
-    results = {name: _run_check(name, history) for name in options.checks} or _run_default_checks(history)
-    if imported.by_time:
+    if options.checks:
+        results = {name: _run_check(name, history) for name in options.checks}
+    else:
+        results = _run_default_checks(history)
+
+    if imported.by_time:  # The times contradict the order of the rows, so check both orders.
         recording = replace(imported.recording, operations=imported.by_time)
         by_time = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
         results = {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
-    elif imported.by_time is not None:
+    elif imported.by_time == []:
         why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
         results = dict.fromkeys(results, untested(why))
 
@@ -134,7 +139,7 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     result = result_by_key[first_key]
     why = f"Key {value_text(first_key)}: {result.why}"
     if other_keys:
-        why += f" The verdict on {len(other_keys)} other keys is the same."
+        why += f" The verdict on {len(other_keys)} other {plural(len(other_keys), 'key')} is the same."
     return msgspec.structs.replace(result, why=why, why_without_advice="")
 
 

@@ -174,7 +174,8 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     Raises BadInput if none fits, the requested one does not, or nothing tells several apart.
     """
     operations = {call.invoked.f for call in calls}
-    fitting_types, likely_types = [], []
+    fitting_types = []
+    likely_types = []
     for type_name, data_type in DATA_TYPES.items():
         if operations <= data_type.operations and data_type.fits(calls):
             fitting_types.append(type_name)

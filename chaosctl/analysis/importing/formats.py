@@ -247,7 +247,8 @@ def _json_entries_in_any_layout(file: _HistoryFile) -> Iterator[NumberedEntry]:
             entry, position = decode(text, position)
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
-            file.add_error(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
+            hint = TRUNCATION_HINT if is_last else ""
+            file.add_error(line, f"invalid JSON: {error}.{hint}")
             return
 
         source = text[start:position]

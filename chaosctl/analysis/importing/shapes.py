@@ -91,7 +91,9 @@ def is_long_fork(calls: list[Call]) -> bool:
         if parts and all(part[0] in READS for part in parts):
             longest_read = max(longest_read, len(parts))
         elif len(parts) == 1:
-            written_keys.append(value_text(parts[0][1]))
+            [write] = parts
+            key = write[1]
+            written_keys.append(value_text(key))
         else:
             return False
     return longest_read > 1 and len(set(written_keys)) == len(written_keys)
@@ -104,7 +106,8 @@ def writes_add_to_set(calls: list[Call]) -> bool:
     """
     if {call.invoked.f for call in calls} != {"read", "write"}:
         return False
-    arguments, results = [], []
+    arguments = []
+    results = []
     for call in calls:
         if call.invoked.f == "write":
             arguments.append(call.invoked.value)

@@ -65,8 +65,17 @@ HARM = ("lost-writes", "overdrawn", "damaging-writes", "stale-reads", "fractured
 """The metrics that count harm to data, the worst first."""
 
 INTERNAL_WORK = {
-    *("messages-per-operation", "syncs-per-operation", "messages-per-election", "elections", "ballots-wasted"),
-    *("redeliveries", "fenced-writes", "tasks-recovered", "mistake-rate", "busy-share", "queue-length"),
+    "messages-per-operation",
+    "syncs-per-operation",
+    "messages-per-election",
+    "elections",
+    "ballots-wasted",
+    "redeliveries",
+    "fenced-writes",
+    "tasks-recovered",
+    "mistake-rate",
+    "busy-share",
+    "queue-length",
 }
 """The metrics that count work inside a system. If clients suffer from more of it, another metric shows that."""
 

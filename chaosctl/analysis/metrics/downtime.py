@@ -52,7 +52,8 @@ class Downtime:
                 if selection.f:  # The gaps are those of all kinds, but a rare kind could overlook a longer outage.
                     spans = observed.phases.spans(FAULTS if selection.side else selection.phase)
                     unseen_s = min(1, IDLE_INTERVALS / samples) * total_length_ns(spans) / NS_PER_S
-                    longest.extra["bounds"][1] = max(longest.upper_bound, unseen_s)
+                    at_least_s, _ = longest.extra["bounds"]
+                    longest.extra["bounds"] = [at_least_s, max(longest.upper_bound, unseen_s)]
                 values.append(
                     MeasuredValue(longest.value, samples, **selection._asdict(), fault=fault, extra=longest.extra)
                 )
@@ -83,8 +84,10 @@ class RecoveryTime:
             return []
         longest = downtime_of(recoveries, phases, AFTER)
         value = MeasuredValue(longest.value, samples=len(phases.fault_spans), extra={"bounds": longest.bounds})
+        last_call = demand_of(observed.recording).calls[-1]
+        _, faults_end_ns = phases.fault_spans[-1]
         # If no operation tested the system after the last fault, it may never have recovered.
-        if longest.is_lower_bound or demand_of(observed.recording).calls[-1].due_ns < phases.fault_spans[-1][1]:
+        if longest.is_lower_bound or last_call.due_ns < faults_end_ns:
             value.mark_as_lower_bound()
         return [value]
 
@@ -99,7 +102,7 @@ def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> 
         value.extra |= {"outages": len(outages), "total_s": sum(outage.seconds for outage in outages)}
     # Even a short outage may have gone on to become the longest.
     # One that begins only with the repair, as when the old leader returns, was not ended by it.
-    waits = [(gap.start_ns, gap.at_most[1]) for gap in gaps if gap.missed]
+    waits = [(gap.start_ns, gap.latest_end_ns) for gap in gaps if gap.missed]
     if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair(waits, phase):
         value.mark_as_lower_bound()
     return value
@@ -116,7 +119,8 @@ def recoveries_of(recording: Recording) -> list[Gap]:
             earliest_start_ns, latest_end_ns = part.at_most
             at_most = (since_ns, latest_end_ns)
             if part.seconds:
-                at_least = (since_ns, part.at_least[1])
+                _, earliest_end_ns = part.at_least
+                at_least = (since_ns, earliest_end_ns)
                 is_open = part.is_open or latest_end_ns == until_ns
                 recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
             elif earliest_start_ns == since_ns:  # An outage may hide before the first answer after the fault.
@@ -128,7 +132,8 @@ def recoveries_of(recording: Recording) -> list[Gap]:
 
 def _gaps_of_any_clients(recording: Recording) -> Iterator[Gap]:
     """Yield the gaps of the system and of each node's clients, unless they missed only what had never been served."""
-    demand, outages = demand_of(recording), outages_of(recording)
+    demand = demand_of(recording)
+    outages = outages_of(recording)
     gaps = list(outages.of_system)
     for home in sorted(outages.homes):
         gaps += [gap for gap in outages.of_clients(frozenset([home])) if gap.missed]
@@ -143,9 +148,10 @@ def _partial_outages(recording: Recording) -> Iterator[Gap]:
     before = [sample.call for sample in demand.by_slice.get(Slice(BEFORE), ())]
     failure_count = sum(not call.is_in_time and _was_served_before(demand, call) for call in before)
     usual_share = failure_count / max(1, len(before))
+    clearly_worse_share = 2 * usual_share + STRAY_CHANCE
     for period in degraded_periods(recording):
         unserved = [call for call in period.unserved if _was_served_before(demand, call)]
-        if len(unserved) > (2 * usual_share + STRAY_CHANCE) * period.due_count:
+        if len(unserved) > clearly_worse_share * period.due_count:
             start_ns, end_ns = period.start_ns, period.end_ns
             last_failure_ns = min(end_ns - 1, max(start_ns, unserved[-1].due_ns))
             yield Gap(

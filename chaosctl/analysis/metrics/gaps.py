@@ -77,6 +77,14 @@ class Gap(NamedTuple):
     def span(self) -> Span:
         return self.start_ns, self.end_ns
 
+    @property
+    def earliest_start_ns(self) -> int:
+        return self.at_most[0]
+
+    @property
+    def latest_end_ns(self) -> int:
+        return self.at_most[1]
+
     def without_outage(self) -> "Gap":
         return self._replace(at_least=(self.start_ns, self.start_ns), end_ns=self.start_ns, is_open=False)
 
@@ -89,7 +97,7 @@ class Gap(NamedTuple):
                 at_least=(first_ns, last_ns),
                 start_ns=max(since_ns, self.start_ns),
                 end_ns=min(until_ns, self.end_ns),
-                is_open=self.is_open and until_ns == self.at_most[1],
+                is_open=self.is_open and until_ns == self.latest_end_ns,
             )
             yield part if first_ns <= last_ns else part.without_outage()
 
@@ -300,8 +308,8 @@ class _Answers:
             is_as_bad = not call.is_answered or 2 * call.elapsed_ns > wait_ns
             return is_as_bad and faults_before(call) == fault_count
 
-        first = bisect_right(self._times_ns, gap.at_most[0]) - reach
-        last = bisect_left(self._times_ns, gap.at_most[1]) + reach
+        first = bisect_right(self._times_ns, gap.earliest_start_ns) - reach
+        last = bisect_left(self._times_ns, gap.latest_end_ns) + reach
         return [number for number in range(first, last + 1) if any(map(is_alike, self.missed.get(number, ())))]
 
     def _expected_ns(self, call: Call) -> int:

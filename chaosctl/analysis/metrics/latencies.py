@@ -110,8 +110,11 @@ def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
 
 
 def waited_ns(call: Call) -> int:
-    """Return the latency of an answer, or the least that a failure would have had. After a timeout, that exceeds it."""
-    return max(call.latency_ns, call.deadline_ns - call.due_ns + 1) if call.has_timed_out else call.latency_ns
+    """Return the latency of an answer, or the least that a failed operation would have had."""
+    if not call.has_timed_out:
+        return call.latency_ns
+    timeout_ns = call.deadline_ns - call.due_ns
+    return max(call.latency_ns, timeout_ns + 1)  # Its answer would have come after the timeout.
 
 
 def _has_given_up(call: Call, slow_ns: float) -> bool:
@@ -128,8 +131,10 @@ class _Distribution(NamedTuple):
     @classmethod
     def of(cls, weighted_times: list[tuple[int, int]]) -> Self:
         ordered = sorted(weighted_times)
+        times_ns = map(itemgetter(0), ordered)
+        weights = map(itemgetter(1), ordered)
         # Each operation is in many slices, and an array takes a fifth of the memory of a list.
-        return cls(array("d", map(itemgetter(0), ordered)), array("d", accumulate(map(itemgetter(1), ordered))))
+        return cls(array("d", times_ns), array("d", accumulate(weights)))
 
     def weight_up_to(self, time_ns: float) -> float:
         count = bisect_right(self.sorted_ns, time_ns)

@@ -152,8 +152,9 @@ def longest_duration(
     """
     longest_s = max(interval.seconds for interval in intervals)
     value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)
-    is_open = any(each.is_open and (each.seconds == longest_s or not each.began_in_grace) for each in intervals)
-    if is_open or observed.phases.cut_off_by_repair([each.span for each in intervals], phase):
+    still_open = [interval for interval in intervals if interval.is_open]
+    may_be_longer = any(each.seconds == longest_s or not each.began_in_grace for each in still_open)
+    if may_be_longer or observed.phases.cut_off_by_repair([each.span for each in intervals], phase):
         value.mark_as_lower_bound()
     return value
 

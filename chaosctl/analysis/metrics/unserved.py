@@ -109,7 +109,8 @@ def _key_of_error(call: Call, info: RunInfo) -> _Key:
     if info.subject_kind == "pattern" and (timer := call.last.timer):
         # A time without a name may be drawn at random, so all of those are one reason.
         return _Key("timer", option=timer.option, seconds=timer.seconds if timer.option else None)
-    return _Key("refused" if call.outcome == "fail" else "error", NUMBER.sub("0", _text_of(call)))
+    kind: Kind = "refused" if call.outcome == "fail" else "error"
+    return _Key(kind, wording=NUMBER.sub("0", _text_of(call)))
 
 
 def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
@@ -133,7 +134,8 @@ def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) ->
         reason.has_other_texts = len(texts) > 1
     if key.option:
         value = info.timeout if key.kind == "client-timeout" else info.options.get(key.option)
-        reason.option, reason.seconds = key.option, key.seconds
+        reason.option = key.option
+        reason.seconds = key.seconds
         reason.option_seconds = value if isinstance(value, int | float) else None
         reason.is_default = key.option in info.timing.default_times
     return reason
@@ -141,7 +143,11 @@ def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) ->
 
 def _text_of(call: Call) -> str:
     """Return the text of an error, or its name if it has none."""
-    return shorten(next((str(part) for part in reversed(call.last.error or ()) if part), ""), MAX_TEXT_CHARS)
+    name_and_text = call.last.error or []
+    for part in reversed(name_and_text):
+        if part:
+            return shorten(str(part), MAX_TEXT_CHARS)
+    return ""
 
 
 def _weight(samples: Iterable[Sample]) -> int:

@@ -114,7 +114,9 @@ def advice_for_more_operations(recording: Recording, f: str | None = None) -> st
     if info.load.is_scripted:
         return "Add operations to workload.script."
     if not calls:
-        return f"Set workload.rate = {math.ceil(ENOUGH_OPERATIONS * NS_PER_S / max(info.end_ns, NS_PER_S))}."
+        length_ns = max(info.end_ns, NS_PER_S)
+        rate = math.ceil(ENOUGH_OPERATIONS * NS_PER_S / length_ns)
+        return f"Set workload.rate = {rate}."
     if not answer_count and (advice := advice_on_failures(recording, calls)):
         return advice
     if answer_count >= ENOUGH_OPERATIONS and f is None:

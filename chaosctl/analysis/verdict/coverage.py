@@ -57,12 +57,8 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import (
-    FOLLOWS_FAULT,
-    NONE_MATCHED,
-    PASSES_COUNT_FROM_ZERO,
-    POINT_NOT_REACHED,
-    TOO_FEW_MATCHED,
     FaultRow,
+    MissedStart,
 )
 
 MIN_TRIES = 10
@@ -72,16 +68,6 @@ BUSY_MACHINE = "busy-machine"
 """The cause of a gap that the delays of the machine explain."""
 
 IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
-
-START_ADVICE = {
-    TOO_FEW_MATCHED: "Lower when.nth, or raise duration",
-    NONE_MATCHED: "Change its `when`",
-    POINT_NOT_REACHED: "Change its `when`",
-    PASSES_COUNT_FROM_ZERO: "Use when.nth alone, without `at` or `after`",
-    FOLLOWS_FAULT: "Let that fault end earlier, or raise duration",
-}
-"""How to start a fault, by words in the `why` of its row "never". `faults/schedule.py` and `triggers.py` write it."""
-
 
 MISSED_CALLS = {
     "slow": "chaosctl saw no sync of its target meanwhile, and cannot see those through io_submit or io_uring. "
@@ -240,15 +226,13 @@ def _rows_by_tried_fault(recording: Recording) -> dict[str, list[FaultRow]]:
 
 def _describe_missed_start(recording: Recording, rows: list[FaultRow]) -> str:
     """Return why the fault of these rows never started, with advice unless the run was cut short."""
-    reasons = [row.why for row in rows if row.phase == "never" and row.why]
-    why = reasons[0] if reasons else "its time did not come"
-    text = f'Fault "{rows[0].name}" did not start: {why}.'
+    explained = [MissedStart(row.why, row.advice) for row in rows if row.phase == "never" and row.why]
+    missed = explained[0] if explained else MissedStart("its time did not come")
+    text = f'Fault "{rows[0].name}" did not start: {missed.why}.'
     if not recording.complete:
         return text
-    for words, advice in START_ADVICE.items():
-        if words in why:
-            return f"{text} {advice}."
-    return f"{text} Change its time or target."
+    advice = missed.advice or "Change its time or target"
+    return f"{text} {advice}."
 
 
 def _describe_missed_effect(recording: Recording, rows: list[FaultRow], *, needs_disk_calls: bool) -> str | None:
@@ -278,7 +262,8 @@ def _why_no_effect(recording: Recording, rows: list[FaultRow]) -> str:
 
 def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
     """Return the rest of a sentence with advice, if a crash was to damage a file and has never done so."""
-    fault, occurrences = rows[0].fault, {row.occurrence for row in rows}
+    fault = rows[0].fault
+    occurrences = {row.occurrence for row in rows}
     if not (isinstance(fault, Crash) and fault.damage):
         return ""
     if any(event.occurrence in occurrences for event in events_of(recording, FileDamaged)):

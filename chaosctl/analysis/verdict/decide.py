@@ -238,7 +238,10 @@ def _undecided(threshold: ThresholdResult, why: str) -> ThresholdResult:
 
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:
-    """A planted bug may show only if events happen in an exact order, and a busy machine can change that order."""
+    """Return a pass as unknown if the machine was busy.
+
+    A planted bug may show only if events happen in an exact order, and a busy machine can change that order.
+    """
     busy = describe_disturbance(recording, with_short_delays=True)
     if result.result is Verdict.PASS and busy:
         return replace(untested(busy, Evidence(result.why)), disturbance=busy)

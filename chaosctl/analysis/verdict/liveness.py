@@ -94,7 +94,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
         return as_suspected(result, reason)
 
     needed_nodes = set(finding.waits_for) - damaged_nodes(recording, checked_at_ns)
-    down_nodes = nodes_down_at(recording, checked_at_ns) & needed_nodes | _servers_down(recording)
+    down_nodes = (nodes_down_at(recording, checked_at_ns) & needed_nodes) | _servers_down(recording)
     if down_nodes:
         # Once the nodes are back, the system must recover and do what is overdue. These two times run in parallel.
         allowed_ns = max(_allowed_for_finding_ns(recording, finding), _allowed_for_recovery_ns(recording))

@@ -129,12 +129,12 @@ class _Answer(NamedTuple):
 def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
     """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
 
-    A row of reads that miss the write shows a loss if it includes every node, or if it is the last such row.
+    A streak of reads that miss the write shows a loss if it includes every node, or if it is the last such streak.
     """
     readers = {answer.call.node for answer in answers}
     holders = {write.call.node}
     there_ns = write.call.ended_ns
-    misses_by_start: dict[int, list[_Answer]] = {}  # Each row, by the time before it at which the write was there.
+    misses_by_start: dict[int, list[_Answer]] = {}  # Each streak, by the time before it at which the write was there.
     for answer in answers:
         if write in answer.missed:
             misses_by_start.setdefault(there_ns, []).append(answer)

@@ -48,8 +48,9 @@ Delay = tuple[float, float]
 
 def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timer and `min_delay_ns`."""
-    events = events_of(recording, MachineBusy)
-    delays = [(at, length) for event in events for at, length in event.delays if length > event.shortest_timer_ns]
+    delays: list[Delay] = []
+    for event in events_of(recording, MachineBusy):
+        delays += [(at_ns, length_ns) for at_ns, length_ns in event.delays if length_ns > event.shortest_timer_ns]
     return lost_to_delays_ns(delays, start_ns, end_ns, min_delay_ns)
 
 
@@ -77,10 +78,13 @@ def describe_disturbance(recording: Recording, *, with_short_delays: bool = Fals
     """
     if is_saturated(recording):  # That also explains late operations and messages.
         return describe_busy_machine(recording)
-    has_stalled = any(
-        (with_short_delays or event.delay_ns > event.timeout_ns) if event.timeout_key else _is_costly(event, recording)
-        for event in events_of(recording, MachineBusy)
-    )
+
+    def is_stall(event: MachineBusy) -> bool:
+        if not event.timeout_key:
+            return _is_costly(event, recording)
+        return with_short_delays or event.delay_ns > event.timeout_ns
+
+    has_stalled = any(is_stall(event) for event in events_of(recording, MachineBusy))
     stall = describe_busy_machine(recording) if has_stalled else None
     return _describe_missed_rate(recording) or stall or _describe_late_messages(recording)
 

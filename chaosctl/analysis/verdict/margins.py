@@ -50,14 +50,15 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
     value = measured.value
     assert value is not None, "a missing value has no range"
     hidden, harmed = _effects(measured, recording)
-    stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS
+    stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS  # Late messages slow the system by up to this factor.
 
     low, high = 0.0, inf
     match metric.unit, metric.better:
         case "s" | "ms", "lower":
             unit_ns = NS_PER_UNIT[metric.unit]
             low, high = measured.bounds or (value, value)
-            low, high = low - harmed.time_ns / unit_ns, high + hidden.time_ns / unit_ns
+            low -= harmed.time_ns / unit_ns
+            high += hidden.time_ns / unit_ns
             if isinstance(metric, LatencyP50):
                 # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
                 selection = slice_of(measured)
@@ -67,11 +68,14 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
                 high = min(high, latency_percentile_ms(recording, selection, metric.percent + 100 * hidden.share))
             low /= stretch
         case "share", "higher":
-            low, high = value - hidden.share, min(1, value * stretch + harmed.share)
+            low = value - hidden.share
+            high = min(1, value * stretch + harmed.share)
         case "share", "lower":  # Late messages can cause every single conflict or stale read.
-            low, high = value - harmed.share if stretch == 1 else 0, min(1, value + hidden.share)
+            low = value - harmed.share if stretch == 1 else 0
+            high = min(1, value + hidden.share)
         case "1/s", "higher":
-            low, high = value * (1 - hidden.share), _extrapolated(value * stretch, harmed.share)
+            low = value * (1 - hidden.share)
+            high = _extrapolated(value * stretch, harmed.share)
         case "operations", _ if stretch == 1:
             touched = _extrapolated(measured.samples, harmed.share) - measured.samples
             low, high = value - touched, value + touched
@@ -125,12 +129,16 @@ def _hidden_spans(recording: Recording) -> list[Span]:
 def _harmed_spans(recording: Recording) -> list[Span]:
     delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
     spans = disturbed_spans(delays)
-    if spans and recording.info.load.is_scripted:  # With its steps in another order, a script tells another story.
-        return merge_spans([*spans, (min(spans[0][0], recording.info.end_ns), recording.info.end_ns)])
+    if spans and recording.info.load.is_scripted:  # A delay may reorder its steps, which changes the rest of the run.
+        first_delay_ns, _ = spans[0]
+        end_ns = recording.info.end_ns
+        return merge_spans([*spans, (min(first_delay_ns, end_ns), end_ns)])
 
     # One late heartbeat may start an outage that lasts for the rest of a fault.
     outages = []
-    for selection in (each for each in demand_of(recording).by_slice if each.phase == ALL):
+    for selection in demand_of(recording).by_slice:
+        if selection.phase != ALL:
+            continue
         under_way_ns = _slowest_answer_ns(recording, selection)
         outages += [
             outage.span
@@ -157,7 +165,10 @@ def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recordi
 
 
 def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
-    """An operation that had hung for longer than this when a delay began did not fail because of it."""
+    """Return how long the slowest available operation took.
+
+    An operation that had hung for longer than this when a delay began did not fail because of the delay.
+    """
     samples = demand_of(recording).by_slice.get(selection, ())
     return max((sample.call.elapsed_ns for sample in samples if sample.is_available(selection)), default=1)
 

@@ -90,7 +90,7 @@ def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) ->
 
 
 def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    """Too many operations ended in one way, or too few succeeded."""
+    """Return the operations of a type that was too frequent, or the unserved ones if too few succeeded."""
     if not _is_too_high(threshold):
         return _unserved(threshold, selection, recording) if threshold.type == "ok" else None
     demand = demand_of(recording)

@@ -113,7 +113,8 @@ def _why_default_rate_is_too_high(recording: Recording) -> OverloadReason | None
 
 def describe_backlog(recording: Recording) -> str:
     """Return a sentence if operations piled up, or "". A fault may come before the first of them has timed out."""
-    calls, fastest_ns = workload_calls(recording), _fastest_ns(recording)
+    calls = workload_calls(recording)
+    fastest_ns = _fastest_ns(recording)
     _, fault_ns = _calm_spans(recording)[0]
     early = [call for call in calls if call.due_ns < fault_ns and call.invoked.f in fastest_ns]
     stuck_count = 0
@@ -165,7 +166,8 @@ def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
 
 def _is_slowing_down(calls: list[Call]) -> bool:
     """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
-    times_ns, waits_ns = [call.due_ns for call in calls], [call.latency_ns for call in calls]
+    times_ns = [call.due_ns for call in calls]
+    waits_ns = [call.latency_ns for call in calls]
     if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= 2 * min(waits_ns):
         return False
     # One jump correlates by at most 0.87. A few latencies may rise by chance, so they must be closer to the line.
@@ -211,7 +213,8 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
 
 def rate_advice(recording: Recording) -> str:
     """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
-    info, fastest_ns = recording.info, _fastest_ns(recording)
+    info = recording.info
+    fastest_ns = _fastest_ns(recording)
     if info.load.is_closed_loop or "stages" in info.load.load_keys:
         return f"Reduce {load_key(recording)}."
     if not fastest_ns:

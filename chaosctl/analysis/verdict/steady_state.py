@@ -132,7 +132,9 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
         last_failure = failures[-1]
         # Waiting helps only a system that is still starting. Operations that time out may just need longer.
         may_be_starting = fault_ns - _startup_end_ns(recording) < MAX_STARTUP_NS and last_failure.error != "net-timeout"
-        advice = startup_advice if may_be_starting else advice_on_failures(recording, failures) or startup_advice
+        advice = startup_advice
+        if not may_be_starting:
+            advice = advice_on_failures(recording, failures) or startup_advice
         if last_failure.error != "net-timeout" and _alternates(calls, last_failure):
             advice = f"Failures and successes alternate. Reduce {load_key(recording)}, or remove the error's cause."
         yield f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)}). {advice}"
@@ -172,7 +174,9 @@ def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
 def _alternates(calls: list[Call], failure: Call) -> bool:
     """Return whether a node failed such operations again and again between successes. A start-up ends only once."""
     alike = [call for call in calls if (call.invoked.node, call.invoked.f) == (failure.invoked.node, failure.invoked.f)]
-    return sum(has_failed for has_failed, _ in groupby(call.outcome != "ok" for call in alike)) >= MIN_STREAKS
+    streaks = groupby(alike, key=lambda call: call.outcome != "ok")
+    failure_streak_count = sum(1 for has_failed, _calls in streaks if has_failed)
+    return failure_streak_count >= MIN_STREAKS
 
 
 def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:

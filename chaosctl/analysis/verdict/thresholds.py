@@ -68,7 +68,8 @@ def _machine_may_explain(
     if forbids_violations or not getattr(metric, "depends_on_time", True):
         # The metric counts damage, such as lost writes. Delays cause none, so `max` is decided as a check would be.
         # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-        return judged.value < threshold.allowed[0]
+        minimum, _ = threshold.allowed
+        return judged.value < minimum
     if threshold.metric not in METRICS:
         return True  # We cannot know what a delay does to the user's own metric.
 
@@ -139,8 +140,10 @@ def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredVal
         side, node = threshold.side, ""
     else:
         side, node = "", threshold.side or ""
-    wanted = Slice(threshold.phase, side, threshold.f or "", node, threshold.region or ""), threshold.fault or ""
-    return [value for value in metrics.values_of(threshold.metric) if (slice_of(value), value.fault) == wanted]
+    wanted = Slice(threshold.phase, side, threshold.f or "", node, threshold.region or "")
+    fault = threshold.fault or ""
+    values = metrics.values_of(threshold.metric)
+    return [value for value in values if slice_of(value) == wanted and value.fault == fault]
 
 
 def _select_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
@@ -216,5 +219,6 @@ def _compare(threshold: Threshold, value: float, unit: str) -> tuple[Verdict, st
 def _amount(value: float, unit: str) -> str:
     """Return "81.81 %" or "0.1235 s". A share is rounded down, so that 99.999 % never appears as 100 %."""
     if unit == "share":
-        return f"{round(value * 10_000, 6) // 1 / 100:g} %"
+        hundredths_of_percent = round(value * 10_000, 6) // 1  # Unlike `floor`, this accepts NaN.
+        return f"{hundredths_of_percent / 100:g} %"
     return with_unit(format(value, ".4g" if abs(value) < 1000 else ".0f"), unit)

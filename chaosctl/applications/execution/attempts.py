@@ -73,7 +73,8 @@ class Attempts:
 
     async def retry(self, trial: Trial) -> None:
         """Send the request once more, and note whether another retry may follow."""
-        reference, step = self._harness.reference, self.steps[0]
+        reference = self._harness.reference
+        step = self.steps[0]
         await self._client.wait_for_restarts()
         before = self.lasting_changes()
         self.replies.append(await self._client.send(self.requests[0], replica=len(self.replies)))

@@ -46,7 +46,7 @@ class IdleActivity(NamedTuple):
 
     @property
     def drained_tables(self) -> set[str]:
-        """Those that have lost rows and gained none, which cannot go on for ever."""
+        """The tables that have lost rows and gained none, which cannot go on for ever."""
         filled = {each.table for each in self.changes if each.verb == "new"}
         return {each.table for each in self.changes if (each.store, each.verb) == ("table", "gone")} - filled
 
@@ -94,7 +94,8 @@ class Background:
         has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
         if has_replicas or not self._is_idle_at_once:
             return None
-        warm_up, pause_ns = self._warm_up, self._harness.work_pause_ns
+        warm_up = self._warm_up
+        pause_ns = self._harness.work_pause_ns
         return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns)
 
     async def adopt(self, idle: Idle) -> bool:
@@ -144,7 +145,7 @@ class Background:
         return ticks - (self._tested | self.no_ticks)
 
     async def test_ticks(self, ticks: set[MessageKind]) -> None:
-        """Learn those that come again without a request. Only programs that have met no fault may teach that."""
+        """Learn the ticks that come again without a request. The programs must not have met a fault."""
         self._tested |= ticks
         # A timer that has ticked has a shorter period than the run has lasted, with the start of its programs.
         timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
@@ -195,6 +196,7 @@ class Background:
     async def _watch_after_work(self) -> IdleActivity:
         """Return the first watch that has no late work of the requests so far."""
         services = self._client.system.services.values()
+        # A worker is a program that keeps running and serves no requests.
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
         settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
         length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
@@ -209,7 +211,8 @@ class Background:
                 watch = await self._watch_after_draining(drained & watch.drained_tables, length_ns)
             drained |= watch.drained_tables
             tables = {change.table for change in watch.changes if not change.expires}
-            if watch.has_work or earlier_tables not in (None, tables):
+            has_other_tables = earlier_tables is not None and tables != earlier_tables
+            if watch.has_work or has_other_tables:
                 self._is_idle_at_once = False
             is_quiet = not tables and not watch.has_work
             if is_quiet or tables == earlier_tables:

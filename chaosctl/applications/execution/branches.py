@@ -37,12 +37,14 @@ class Branches:
         self._slowest_recovery_ns = 0
 
     async def begin(self) -> None:
-        """Overlook those that are prepared now: the next request is not to blame for them."""
+        """Overlook the branches that are prepared now: the next request is not to blame for them."""
         self._earlier = await self._ask(BranchesQuery())
 
     async def read(self) -> set[_Branch]:
-        """Return those since `begin` that the application must end by itself."""
-        return set() if self._are_ended_by_client() else await self._ask(BranchesQuery()) - self._earlier
+        """Return the branches since `begin` that the application must end by itself."""
+        if self._are_ended_by_client():
+            return set()
+        return await self._ask(BranchesQuery()) - self._earlier
 
     async def wait(self, known_causes: set[str]) -> InDoubt | None:
         """Wait until the branches have ended, and return what is in doubt if they do not."""
@@ -66,7 +68,9 @@ class Branches:
         return False
 
     async def _wait_for(self, branches: set[_Branch], *, is_hasty: bool) -> InDoubt | None:
-        clock, application = self._client.clock, self._application
+        """Return what is still in doubt after the wait. It `is_hasty` if an earlier trial has waited in vain."""
+        clock = self._client.clock
+        application = self._application
         patience_ns = to_ns(application.experiment.expect.deadline or 0) or application.timeout_ns
         if is_hasty:  # A recovery that forgets some branches may still end others.
             patience_ns = min(patience_ns, max(application.settle_ns, 2 * self._slowest_recovery_ns))
@@ -97,7 +101,9 @@ class Branches:
         return {(server, each) for server, ids in self._ids.items() for each in ids}
 
     def _servers(self) -> list[str]:
-        client, readable = self._client, self._application.queries.services_that_answer("branches")
+        """Return the servers that may have a prepared branch."""
+        client = self._client
+        readable = self._application.queries.services_that_answer("branches")
         usual = [message for request in self._warm_up.requests for message in request.messages]
         used = {each.dest for each in usual if prepares_branch(each.label)}
         used |= {client.service_of(each.dest) for each in client.messages_since(0) if prepares_branch(each.label)}
@@ -106,5 +112,8 @@ class Branches:
 
     def _are_ended_by_client(self) -> bool:
         """Return whether the scenario is the coordinator: one of its requests ends what another has prepared."""
-        labels = ({each.label for each in request.messages} for request in self._warm_up.requests)
-        return any(each.intersection(BRANCH_COMMITS) and not any(map(prepares_branch, each)) for each in labels)
+        for request in self._warm_up.requests:
+            labels = {message.label for message in request.messages}
+            if labels.intersection(BRANCH_COMMITS) and not any(map(prepares_branch, labels)):
+                return True
+        return False

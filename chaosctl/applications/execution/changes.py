@@ -53,7 +53,7 @@ class ChangeWatcher:
         self.too_large: set[str] = set()
         """The tables that are not read."""
         self.hidden: set[str] = set()
-        """Those that the login may not see."""
+        """The tables that the login may not see."""
         self.unsettled_ids: set[str] = set()
         """The earlier requests whose work may still come."""
         self.stages = Stages(client, self._read_server)
@@ -118,7 +118,8 @@ class ChangeWatcher:
         for service, server in self._servers.items():
             rows = list(islice(server.changed_rows(), MAX_CHANGES + 1))
             if len(rows) > MAX_CHANGES:
-                self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {rows[-1][0]}."
+                last_table, _old, _new = rows[-1]
+                self.error = f"more than {MAX_CHANGES:,} rows have changed, such as in {last_table}."
                 return []
             if service not in self._redises:
                 rows = list(_with_updates(rows, server.layouts, flattener))
@@ -126,8 +127,9 @@ class ChangeWatcher:
         return [self._with_newest_rows(change) for change in changes if change]
 
     def new_times_s(self) -> dict[tuple[str, str], float]:
-        """Return the times that the last reading has found new, by table and path. So is the expiry of a new key."""
-        flattener, times_s = self.flattener(), {}
+        """Return the new times in the last reading, by table and path. They include the expiry of each new key."""
+        flattener = self.flattener()
+        times_s = {}
         for service, server in self._servers.items():
             is_redis = service in self._redises
             for table, old, new in islice(server.changed_rows(), MAX_CHANGES):
@@ -142,15 +144,18 @@ class ChangeWatcher:
 
     def latest_time_s(self, names: Collection[str]) -> float:
         """Return the latest time in these tables, or expiry of these keys, as of the last reading. 0 without any."""
-        flattener, times_s = self.flattener(), [0.0]
+        flattener = self.flattener()
+        times_s = [0.0]
         for service, server in self._servers.items():
             for table, row in server.rows():
-                if is_among(self._key_name(row) if service in self._redises else table, names):
+                name = self._key_name(row) if service in self._redises else table
+                if is_among(name, names):
                     times_s += [cell.at_s for cell in flattener.cells(row).values() if isinstance(cell, Moment)]
         return max(times_s)
 
     def _name(self, service: str, table: str) -> str:
-        return f"{service}/{table}" if len(self._servers.keys() - self._redises) > 1 else table
+        sql_servers = self._servers.keys() - self._redises
+        return f"{service}/{table}" if len(sql_servers) > 1 else table
 
     async def _read_servers(self) -> None:
         self.error = ""
@@ -165,7 +170,7 @@ class ChangeWatcher:
             self.error = await self._application.refresh() or self.error
 
     async def _read_server(self, service: str) -> str:
-        """Return why that has failed, or ""."""
+        """Read the tables of a server. Return why that has failed, or ""."""
         server = self._servers[service]
         async with server.lock:
             for _ in range(MAX_READ_ATTEMPTS):
@@ -216,7 +221,10 @@ class ChangeWatcher:
                 self._flattened.clear()
             self._flattened[key] = flattener.change("table", table, old, new)
         change = self._flattened[key]
-        return change and Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
+        if change is None:
+            return None
+        # The caller edits the change, so it gets a copy of each field.
+        return Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
 
     def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
         """Return for each value in the requests since `begin` the fields that have it."""
@@ -232,7 +240,9 @@ class ChangeWatcher:
     def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
         """Return the table and the key of each new row. The key of a row in Redis is the number in its name."""
         keys: list[tuple[str, object]] = []
-        for table, row in ((table, new) for table, old, new in rows if new and old is None):
+        for table, old, row in rows:
+            if old is not None or not row:
+                continue
             if service in self._redises:
                 keys += [(self._key_name(row), float(each)) for each in re.findall(r"\b\d{1,15}\b", str(row["key"]))]
             elif len(columns := self._servers[service].layouts[table].key) == 1:
@@ -243,18 +253,24 @@ class ChangeWatcher:
         return {(table, str(key)) for table, key in keys}
 
     def _with_newest_rows(self, change: Change) -> Change:
+        """Note in the change which of its numbers have become the key of a table's newest row, and return it."""
         for path, (old, new) in change.cells.items():
-            if isinstance(old, float) and (tables := [name for name, key in self._newest_keys.items() if key == new]):
+            if not isinstance(old, float):
+                continue
+            if tables := [name for name, key in self._newest_keys.items() if key == new]:
                 change.newest_of[path] = tables
         return change
 
     def _key_name(self, row: Row) -> str:
-        return self._client.name_of(mask_name(self.flattener().without_ids(str(row["key"]), "{id}").encode()))
+        """Return the name of a Redis key without the parts that differ from one request to the next."""
+        key = self.flattener().without_ids(str(row["key"]), "{id}")
+        return self._client.name_of(mask_name(key.encode()))
 
     def _changed_key(self, flattener: Flattener, old: Row | None, new: Row | None) -> Change | None:
         """Return the change of a Redis key. An expiry that only moves on with the clock is no change."""
         row = new or old or {}
-        old_s, expires_s = (float(str(each["expires"])) for each in (old or row, row))
+        expires_s = float(str(row["expires"]))
+        old_s = float(str(old["expires"])) if old else expires_s
         is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # Rounding may move it back by up to a second.
         if old:
             old = {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
@@ -263,9 +279,8 @@ class ChangeWatcher:
         change = flattener.change("redis", self._key_name(row), old, new)
         if change:
             change.expires = bool(expires_s)
-            change.is_fleeting = all(
-                0 < each < max(self._start_s + FLEETING_S, time.time()) for each in (old_s, expires_s)
-            )
+            soon_s = max(self._start_s + FLEETING_S, time.time())
+            change.is_fleeting = 0 < old_s < soon_s and 0 < expires_s < soon_s
             change.cells.pop("key", None)
         return change
 
@@ -313,9 +328,14 @@ def _mark_foreign_keys(change: Change, layout: TableRows, row: Row, new_keys: se
 
 def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
     """Return the traits that tell a row from the others of its table."""
-    # Two sequences may count side by side. So the key of a new row equals many a field, and means none of them.
-    values = [value for column, value in (old or new or {}).items() if old or column not in layout.key]
-    traits = {Trait.NAMED + name: "" for value in values if value for name in fields.get(_as_text(value), ())}
+    row = old or new or {}
+    traits = {}
+    for column, value in row.items():
+        # Two sequences may count side by side, so the key of a new row equals a field of the request only by chance.
+        is_new_key = not old and column in layout.key
+        if value and not is_new_key:
+            for name in fields.get(_as_text(value), ()):
+                traits[Trait.NAMED + name] = ""
     if old and layout.key:
         traits[Trait.KEY.value] = str([old[column] for column in layout.key])
     return traits
@@ -327,11 +347,16 @@ def _as_text(value: object) -> str:
 
 def _parsed_body(body: bytes) -> object:
     text = body.decode(errors="replace")
-    return text if text.startswith(("{", "[")) else dict(parse_qsl(text)) or text
+    if text.startswith(("{", "[")):  # JSON, which the flattener parses.
+        return text
+    return dict(parse_qsl(text)) or text
 
 
 def _expiry(time_s: float) -> str | bool:
-    return bool(time_s) and datetime.fromtimestamp(min(time_s, LAST_EXPIRY_S), UTC).isoformat()
+    """Return an expiry as an ISO time, or False for a key that never expires."""
+    if not time_s:
+        return False
+    return datetime.fromtimestamp(min(time_s, LAST_EXPIRY_S), UTC).isoformat()
 
 
 def _as_reference(cell: Cell) -> Cell:
@@ -368,20 +393,30 @@ class _Server:
 
     def rows(self) -> Iterator[tuple[str, Row]]:
         for (table, _number), rows in self.parts.items():
-            yield from ((table, dict(zip(self.layouts[table].columns, row, strict=False))) for _key, row in rows)
+            for _key, values in rows:
+                yield table, self._row(table, values)
 
     def changed_rows(self) -> Iterator[_ChangedRow]:
         """Yield the rows that differ since `begin`. They are paired by key, because an update may change their part."""
         old = _rows_by_key(self.parts_before)
         new = _rows_by_key({place: self.parts[place] for place in self.parts_before})
-        # With the shorter key first, 9 comes before 10. So rows with serial keys stay in the order of their inserts.
-        for table, key in sorted(old.keys() | new.keys(), key=lambda each: (each[0], len(each[1]), each[1])):
-            if old[table, key] != new[table, key]:
-                columns = self.layouts[table].columns
-                for pair in zip_longest(old[table, key], new[table, key]):
-                    before, after = (dict(zip(columns, row, strict=False)) if row else None for row in pair)
-                    if before != after:
-                        yield table, before, after
+        for table, key in sorted(old.keys() | new.keys(), key=_insert_order):
+            if old[table, key] == new[table, key]:
+                continue
+            for old_values, new_values in zip_longest(old[table, key], new[table, key]):
+                before = self._row(table, old_values) if old_values else None
+                after = self._row(table, new_values) if new_values else None
+                if before != after:
+                    yield table, before, after
+
+    def _row(self, table: str, values: list[object]) -> Row:
+        return dict(zip(self.layouts[table].columns, values, strict=False))
+
+
+def _insert_order(table_and_key: tuple[str, str]) -> tuple[str, int, str]:
+    """Return a sort key that puts 9 before 10, so that rows with serial keys stay in the order of their inserts."""
+    table, key = table_and_key
+    return table, len(key), key
 
 
 def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[list[object]]]:

@@ -57,7 +57,8 @@ class Failover:
     async def begin(self) -> PlannedFault:
         """Do what comes before the request. Return the fault that waits for its message."""
         if self.fault.standby and not self.trial.is_follow_up:
-            await self._fail_standby((await self.replicas.active_first(self._service))[-1])
+            nodes = await self.replicas.active_first(self._service)
+            await self._fail_standby(nodes[-1])
         # A crash loses its message. One that is held would keep the connection open, and with it an advisory lock.
         if self.trial.active_failure == "crash":
             self._failure = self._add(self.fault.injected())
@@ -66,7 +67,8 @@ class Failover:
 
     def entry_for(self, program: str) -> int:
         """Return the number of a replica that can take the request. The scheduler may run inside the API."""
-        return int(self._client.replicas_of(program)[0] == self._node)
+        has_first_failed = self._client.replicas_of(program)[0] == self._node
+        return 1 if has_first_failed else 0
 
     async def during_hold(self, held: LabelledMessage) -> None:
         """Return when the other replicas have had their chance to do the same work."""
@@ -116,8 +118,12 @@ class Failover:
             await self._clock.sleep(self._harness.application.settle_ns)  # A driver may hide errors for some seconds.
 
     async def _leads_after_one_error(self, node: str) -> bool:
-        """Reset one of its polls. A false leader may exit at the next error, as in redbeat#208, and so hide its bug."""
-        client, since_ns = self._client, self._clock.now_ns()
+        """Reset one poll of a standby, and return whether it then polls as the leader does.
+
+        One error is all that it gets: a false leader may exit at the next, as in redbeat#208, and so hide its bug.
+        """
+        client = self._client
+        since_ns = self._clock.now_ns()
         if polls := self.replicas.polls_of_standby(self._service):
             poll = max(polls)  # Any would do, but a repetition must choose the same.
             when = When.model_validate({"from": node, "to": poll.dest, "message": poll.label})
@@ -138,14 +144,17 @@ class Failover:
         keys: dict[str, object] = {"when": None, "target": node}
         if self.fault.by == "isolation":  # Without its other servers, a false leader could do no harm.
             keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
-        self._failure = self._failure or self._add(self.fault.injected().model_copy(update=keys))
+        if not self._failure:
+            self._failure = self._add(self.fault.injected().model_copy(update=keys))
 
     def _add(self, fault: Fault) -> PlannedFault:
         return self.schedule.add(fault.model_copy(update={"name": self.trial.name}))
 
     async def _wait_for_takeover(self, held: LabelledMessage) -> None:
         """Wait until another replica does the request's work, or polls as only the active one does."""
-        client, application, warm_up = self._client, self._harness.application, self._harness.reference.warm_up
+        client = self._client
+        application = self._harness.application
+        warm_up = self._harness.reference.warm_up
         assert self.absence, "the replica has failed"
         calls = {(each.source, each.dest, each.label) for each in warm_up.request(self.trial.requests[0]).messages}
         polls = self.replicas.active_polls[self._service]
@@ -168,6 +177,5 @@ class Failover:
             self.known_causes.add(cause)
             left_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
             if left_s > 0:
-                self.absence = replace(
-                    self.absence, lease_s=left_s + (self._clock.now_ns() - self._failed_ns) / NS_PER_S
-                )
+                away_s = (self._clock.now_ns() - self._failed_ns) / NS_PER_S
+                self.absence = replace(self.absence, lease_s=left_s + away_s)

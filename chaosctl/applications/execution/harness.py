@@ -203,10 +203,12 @@ class Harness:
             replies.append(await self.client.send(request, replica))
             if answers_at_once:
                 request.respond(replies[0].response)
-            is_in_order = steps[0].number <= steps[-1].number and (replica == 0 or request.key != requests[0].key)
+            is_first_of_its_user = replica == 0 or request.key != requests[0].key
+            is_in_order = steps[0].number <= steps[-1].number and is_first_of_its_user
             await self._wait_for_messages(step, steps, sent_ns, is_in_order=is_in_order)
             runs.append(await self.read_run(replies, since_ns))
-        return runs[-1]._replace(first_changes=runs[0].changes if steps[0] is not steps[-1] else [])
+        has_two_steps = steps[0] is not steps[-1]
+        return runs[-1]._replace(first_changes=runs[0].changes if has_two_steps else [])
 
     async def begin_run(self, requests: list[ScenarioRequest]) -> int:
         """Wait until the application is idle, count the changes of these requests from then on, and return the time."""
@@ -241,7 +243,9 @@ class Harness:
                 return
         await client.wait_for_quiet()
         has_committed = any(message.commits for message in client.activity_since(sent_ns))
-        if (has_committed or not step.is_safe) and any(each.is_async or not each.quiet_ns for each in steps):
+        may_have_written = has_committed or not step.is_safe
+        may_work_later = any(each.is_async or not each.quiet_ns for each in steps)
+        if may_have_written and may_work_later:
             await client.wait_for_quiet(max(self.work_pause_ns, step.quiet_ns))
 
     async def _changes_after_declared_work(self, since_ns: int) -> list[Change]:
@@ -274,8 +278,10 @@ class Harness:
                 {mask_name(key.encode(errors="replace")) for key, value in body.items() if value is not None}
             )
         if response.location:
-            target = urlsplit(response.location.partition("#")[0].rpartition("]")[2])
-            shape += [mask_name(part.encode()) for part in (target.path, *dict(parse_qsl(target.query)))]
+            location, _, _fragment = response.location.partition("#")
+            target = urlsplit(location.rpartition("]")[2])  # `urlsplit` rejects a malformed host in brackets.
+            parameter_names = list(dict(parse_qsl(target.query)))
+            shape += [mask_name(part.encode()) for part in (target.path, *parameter_names)]
         cells = self.watcher.flattener().cells({"body": body, "cookies": response.cookies})
         texts = [cell for cell in cells.values() if isinstance(cell, str)]
         return Answer(

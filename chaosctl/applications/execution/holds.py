@@ -121,10 +121,13 @@ class Hold:
 
     async def _outlast_recovery(self, held: LabelledMessage) -> None:
         """Wait until the recovery has taken a slow coordinator for a dead one."""
-        client, ends = self._client, {f"{AnswerKind.OK} {label}" for label in BRANCH_ENDS}
-        if await self._wait_until(
-            lambda: any(each.label in ends for each in client.messages_since(held.time_ns)), held
-        ):
+        client = self._client
+        ends = {f"{AnswerKind.OK} {label}" for label in BRANCH_ENDS}
+
+        def has_ended_branch() -> bool:
+            return any(each.label in ends for each in client.messages_since(held.time_ns))
+
+        if await self._wait_until(has_ended_branch, held):
             await client.wait_for_quiet()
         else:
             self._not_outlasted = f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s"
@@ -133,7 +136,8 @@ class Hold:
 
     async def outlast_lock(self) -> None:
         """Wait until the lock is gone, if `until` says so. A holder that stalls cannot extend it either."""
-        lock, messages = self._request.lock, self.messages()
+        lock = self._request.lock
+        messages = self.messages()
         if not (self._trial.until == "lock-expiry" and lock and messages):
             return
         if to_ns(lock.lasts_s) > self._timeout_ns + EXPIRY_MARGIN_NS:
@@ -155,8 +159,9 @@ class Hold:
 
     async def let_through(self, second: ScenarioStep, sent_ns: int, is_answered: Callable[[], bool]) -> None:
         """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
-        client, trial, lock = self._client, self._trial, self._request.lock
-        if not trial.until or self._not_outlasted:
+        client = self._client
+        lock = self._request.lock
+        if not self._trial.until or self._not_outlasted:
             return
         await self._clock.wait_while(lambda: not is_answered(), timeout_ns=client.wait_limit_ns)
         await client.wait_for_messages(
@@ -168,11 +173,15 @@ class Hold:
             self._expired_lock = ""
 
     def look_for_stale_write(self, later: list[LabelledMessage]) -> None:
-        """Note whether all work from the held write on went as usual. The answer to a script does not show that."""
+        """Note whether all work from the held write on went as usual."""
         lock = self._request.lock
-        if not (self._expired_lock and lock and (work := self._work_under(lock))):
+        if not (self._expired_lock and lock):
             return
-        if any(each.label.startswith("script") or "()" in "".join(each.writes) for each in work):
+        work = self._work_under(lock)
+        # The answer to a script or a stored function does not show whether it has written.
+        runs_script = any(each.label.startswith("script") for each in work)
+        calls_function = any("()" in "".join(each.writes) for each in work)
+        if not work or runs_script or calls_function:
             return
         kind_of = self._client.kind_of
         seen = set(map(kind_of, [*self.messages(), *later]))
@@ -189,7 +198,10 @@ class Hold:
         rest = list(
             dropwhile(lambda each: (each.source, each.dest, each.label, each.nth) != held, self._request.messages)
         )
-        releases = {each.exchange for each in rest if lock.name in each.writes} - {each.exchange for each in rest[:1]}
+        if not rest:
+            return []
+        held_exchange = rest[0].exchange
+        releases = {each.exchange for each in rest if lock.name in each.writes} - {held_exchange}
         committing = {each.exchange for each in rest if each.commits and each.caller != CLIENTS} - releases
         return [each for each in rest if each.exchange in committing]
 
@@ -222,7 +234,8 @@ class Hold:
 
         The timeout of a caller that only passes a request on matters no more when its own client has left.
         """
-        client, wait_ns = self._client, short_wait_ns(self._timeout_ns)
+        client = self._client
+        wait_ns = short_wait_ns(self._timeout_ns)
         if self._clock.now_ns() - held.time_ns <= wait_ns + NS_PER_S:
             return False
         if self._has_given_up():
@@ -239,7 +252,8 @@ class Hold:
         if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
             return
         has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
-        if has_time and (held.is_abandoned or message.body == held.body) and len(self.messages()) <= MAX_HELD_RETRIES:
+        is_retry = held.is_abandoned or message.body == held.body
+        if has_time and is_retry and len(self.messages()) <= MAX_HELD_RETRIES:
             message.hold = held.hold
             message.faults |= held.faults
 
@@ -261,11 +275,13 @@ class Hold:
             kind = client.kind_of(message)
             is_from_caller = kind.source == client.service_of(held.source)  # Also its answer to a check-back.
             is_job = message.is_delivered and bool(message.ids or not message.is_answer or is_from_caller)
-            has_got_job |= is_job and kind.dest == callee  # Without one, a commit is that of its own timer.
+            if is_job and kind.dest == callee:
+                has_got_job = True  # Without a job, a commit is that of the callee's own timer.
             # Usual work that comes at once was begun beside the held call.
             is_parallel = kind in self._step.commits and message.time_ns - held.time_ns < MIN_WORK_PAUSE_NS
             is_change = message.commits or kind.label.startswith(AnswerKind.ERROR)
-            if has_got_job and is_change and message.is_answer and callee in kind[:2] and not is_parallel:
+            is_answer_at_callee = message.is_answer and callee in (kind.source, kind.dest)
+            if has_got_job and is_change and is_answer_at_callee and not is_parallel:
                 return True
         return False
 
@@ -279,4 +295,5 @@ class Hold:
         self._given_up_ns = self._given_up_ns or self._clock.now_ns()
         silence_ns = min(client.silence_ns(), self._clock.now_ns() - self._given_up_ns)
         # The warm-up misses a slow poll. It breaks this silence, if there is something that it could find.
-        return silence_ns > (2 * self._harness.application.settle_ns if written else client.wait_limit_ns)
+        enough_ns = 2 * self._harness.application.settle_ns if written else client.wait_limit_ns
+        return silence_ns > enough_ns

@@ -72,7 +72,7 @@ class Injector:
 
         not_injected_reason = ""
         if not self._has_begun:
-            not_injected_reason = self._planned.why_not_started
+            not_injected_reason = self._planned.missed_start.why
         elif overlap.is_serialized:
             not_injected_reason = "the second request waited for the first, inside the program or on its connection"
         return Injection(
@@ -138,7 +138,8 @@ class Injector:
 
     async def _wait_for_trigger(self) -> None:
         """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""
-        client, step = self._client, self._steps[0]
+        client = self._client
+        step = self._steps[0]
         pause_ns = self._harness.work_pause_ns
 
         def may_come() -> bool:
@@ -205,11 +206,12 @@ class Injector:
         def may_still_run() -> bool:
             silence_ns = min(client.silence_ns(), self._clock.now_ns() - since_ns)
             last = client.last_activity
-            if last and last.time_ns > since_ns and last.connection and not last.is_delivered:
-                return silence_ns < LOCK_WAIT_NS  # It is behind the held message, on the same connection.
-            if last and last.time_ns > since_ns and not last.is_answer and client.is_server(client.kind_of(last).dest):
-                # A server has been asked and has not answered. It may wait for a lock that the first request has.
-                return silence_ns < LOCK_WAIT_NS
+            if last and last.time_ns > since_ns:
+                is_behind_held_message = last.connection and not last.is_delivered
+                # A server that has been asked and has not answered may wait for a lock that the first request has.
+                waits_for_server = not last.is_answer and client.is_server(client.kind_of(last).dest)
+                if is_behind_held_message or waits_for_server:
+                    return silence_ns < LOCK_WAIT_NS
             if SECOND in replies:
                 return has_to_wait_for_work and silence_ns < self._harness.work_pause_ns
             return silence_ns < client.wait_limit_ns // 2  # It computes, or waits for a lock inside the program.
@@ -234,12 +236,17 @@ def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessag
 
 def _reads_next(held: list[LabelledMessage], later: list[LabelledMessage]) -> bool:
     """Return whether a read follows a held answer at once: the second request has then got the shared connection."""
-    return any(each.is_answer for each in held) and any(each.reads and not each.writes for each in later[:1])
+    if not later or not any(each.is_answer for each in held):
+        return False
+    return bool(later[0].reads) and not later[0].writes
 
 
 def _rest_of_second(
     during_hold: list[LabelledMessage], later: list[LabelledMessage], reply: Reply
 ) -> list[LabelledMessage]:
-    """Return the second request's messages after the release. The first gets its connections only when free."""
+    """Return the second request's messages after the release.
+
+    Its connections identify them, because the first request can get one of those only when the second has freed it.
+    """
     connections = {message.connection for message in during_hold if message.connection}
     return [each for each in later if each.connection in connections or each.dest == reply.row.client]

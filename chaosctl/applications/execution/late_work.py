@@ -152,7 +152,8 @@ class LateWork:
         if self._reason.is_work_missing and self._expect.deadline:
             return  # After the deadline, work is lost even if it is pending.
         if backlog:
-            yield "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
+            sizes = ", ".join(f"{size:g} in {name}" for name, size in backlog.items())
+            yield f"work is pending ({sizes})"
         if self._reason.is_work_missing and (leases := self._leases_of_dead_leader()):
             yield f"the lease in {', '.join(leases)} may not have expired"
         if self._reason.is_work_missing and self._is_async and not self._expect.pending:
@@ -160,7 +161,8 @@ class LateWork:
 
     def _leases_of_dead_leader(self) -> list[str]:
         """Return the leases of a crashed leader without a successor. After its restart, it waits for them too."""
-        absence, fault = self.trial.injection.absence, self.trial.fault
+        absence = self.trial.injection.absence
+        fault = self.trial.fault
         has_leader_crashed = isinstance(fault, FailoverTrial) and fault.is_crash and not fault.standby
         if not (has_leader_crashed and absence) or absence.takeover_s is not None:
             return []
@@ -168,9 +170,12 @@ class LateWork:
         return program.leases if program.has_standby else []
 
     def _unreadable_services(self) -> list[str]:
-        """Return those to which the requests commit. A program with a database or a broker keeps its work there."""
+        """Return the services to which the requests commit, and whose pending work chaosctl cannot read."""
         warm_up = self.harness.reference.warm_up
         readable = {name for name, service in warm_up.services.items() if service.is_readable}
+        # A program with a database or a broker keeps its work there.
         readable |= {caller for caller, callee in warm_up.links if callee in readable}
-        used = [kind.dest for step in self.attempts.steps for kind in step.commits if kind.is_request]
+        used = []
+        for step in self.attempts.steps:
+            used += [kind.dest for kind in step.commits if kind.is_request]
         return [name for name in used if name not in readable and warm_up.role_of(name) != "stub"]

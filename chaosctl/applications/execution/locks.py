@@ -87,7 +87,11 @@ async def find_lock(
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
     """Return the tables and keys of job queues. A lease there is no lock, because it keeps no other request out."""
     polled = set(warm_up.polled if request.is_async else ())
-    return polled.union(*(each.writes for each in request.messages if not polled.isdisjoint(each.writes)))
+    queues = set(polled)
+    for message in request.messages:
+        if not polled.isdisjoint(message.writes):
+            queues.update(message.writes)
+    return queues
 
 
 def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
@@ -136,7 +140,8 @@ async def _read_before(
         if not client.is_background(message):
             kind = client.kind_of(message)
             counts[kind] += 1
-            if (place := (*kind, counts[kind])) in places:
+            place = (*kind, counts[kind])
+            if place in places:
                 message.hold = partial(read, message, places.index(place), dict(written_s))
             written_s.update(dict.fromkeys(map(client.name_of, message.writes), time.time()))
 
@@ -173,8 +178,12 @@ def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | N
 
 
 def _filled_cells(table: str, reading: _Reading) -> set[str]:
-    rows = [each for each in reading.changes if each.table == table]
-    return {path for row in rows for path, (old, new) in row.cells.items() if new and not old}
+    """Return the paths in a table that were empty, and now have a value."""
+    paths: set[str] = set()
+    for row in reading.changes:
+        if row.table == table:
+            paths.update(path for path, (old, new) in row.cells.items() if new and not old)
+    return paths
 
 
 def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
@@ -184,7 +193,13 @@ def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
     """
     rows = [each for each in (*held.changes, *end.changes) if each.table == table]
     is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)
-    return {path for row in rows for path, (old, new) in row.cells.items() if old == 0 and (new != 1 or is_one_taken)}
+    paths = set()
+    for row in rows:
+        for path, (old, new) in row.cells.items():
+            may_be_flag = new == 1 and not is_one_taken
+            if old == 0 and not may_be_flag:
+                paths.add(path)
+    return paths
 
 
 def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
@@ -208,5 +223,8 @@ def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[
 
 def _cells_with(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
     """Return the table and the path of each cell that has the number of this counter, outside its own table."""
-    others = (row for row in rows if row.table != counter.table)
-    return [(row.table, path) for row in others for path, (_old, new) in row.cells.items() if new == number]
+    cells = []
+    for row in rows:
+        if row.table != counter.table:
+            cells += [(row.table, path) for path, (_old, new) in row.cells.items() if new == number]
+    return cells

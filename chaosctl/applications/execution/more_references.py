@@ -134,13 +134,15 @@ class MoreReferences:
 
     def _is_first_crash(self, fault: TrialTable) -> bool:
         """Return whether a fault crashes a program whose restart has not been observed yet."""
-        reference, target = self.harness.reference, fault.failed_service
+        reference = self.harness.reference
+        target = fault.failed_service
         is_program = reference.warm_up.role_of(target) in ("api", "worker")
         return fault.is_crash and is_program and target not in reference.restarts
 
     async def _observe_restart(self, crash: TrialTable) -> None:
         """Learn what a program writes whenever it starts."""
-        harness, client, program = self.harness, self.harness.client, crash.failed_service
+        harness, client = self.harness, self.harness.client
+        program = crash.failed_service
         await client.wait_for_quiet()
         await harness.watcher.begin(set())
         length = crash.restart_after if isinstance(crash, CrashTrial) else Range(0, 0)
@@ -214,8 +216,10 @@ class MoreReferences:
 
     def _take_usual_probe(self, order: Order) -> ReferenceRun | None:
         """Return the trial's probe as a run, once. One that differs proves nothing so soon after the fault."""
-        probe, self.health.probe_run = self.health.probe_run, None
-        if probe is None or len(order[0]) > 1:
+        steps, _race = order
+        probe = self.health.probe_run
+        self.health.probe_run = None
+        if probe is None or len(steps) > 1:
             return None
         run = self.harness.redacted(*order, probe)
         return run if self._is_usual(run) and not run.lacks_effect else None
@@ -229,7 +233,8 @@ class MoreReferences:
 
     async def _begin_series(self, order: Order) -> None:
         harness = self.harness
-        await self._observe_takeovers(order[0])
+        steps, _race = order
+        await self._observe_takeovers(steps)
         await self.health.renew_programs()
         first = await self._take(order)
         is_repaired = self._is_usual(first)
@@ -260,7 +265,7 @@ class MoreReferences:
                 self._record_names(set(proven_names([*reference.runs_of([step.name]), *series])))
 
     def _record_names(self, names: Set[ProcessName]) -> None:
-        """Record those that do not follow from the reference runs, because the verdict depends on them."""
+        """Record the names that do not follow from the reference runs, because the verdict depends on them."""
         reference = self.harness.reference
         if unknown := names - reference.process_names():
             reference.warm_up.process_names += sorted(unknown)
@@ -286,7 +291,8 @@ class MoreReferences:
     async def _observe_takeover(self, program: str, step: ScenarioStep) -> None:
         """Restart the idle replicas. The one that led in the warm-up stays down until another has done the work."""
         harness, client = self.harness, self.harness.client
-        first, nodes = self.replicas.first_active[program], client.system.replicas()[program]
+        first = self.replicas.first_active[program]
+        nodes = client.system.replicas()[program]
         others = [node for node in nodes if node != first]
         async with harness.iterations_at([step], None) as iterations:
             await client.wait_for_quiet(harness.work_pause_ns)
@@ -312,7 +318,9 @@ class MoreReferences:
         """Return whether a new leader has done the work once. If it skips or repeats work, it is no reference."""
         reference = self.harness.reference
         scope = reference.scope([step.name])
-        usual, found = (by_kind(scope.own(each.changes)) for each in (reference.runs_of([step.name])[0], reference_run))
+        first_run = reference.runs_of([step.name])[0]
+        usual = by_kind(scope.own(first_run.changes))
+        found = by_kind(scope.own(reference_run.changes))
         if scope.of_others(reference_run.changes) or any(len(found[kind]) != len(rows) for kind, rows in usual.items()):
             return False
         writes = [each for each in reference.warm_up.request(step.name).messages if each.writes]

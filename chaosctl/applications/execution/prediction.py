@@ -31,12 +31,22 @@ MAX_CHARS = 100_000
 MIN_UNIQUE_CHARS = 8
 """A shorter value also occurs by chance, so it is recognized by the text before it."""
 
+MAX_SPLIT_CHARS = 2000
+"""Only this much of a field is split into words."""
+
+MAX_PLAIN_BODY_CHARS = 200
+"""Of a body without fields, this much counts as its one value."""
+
+LOGIN_MARK = "\0"
+"""Stands before a decoded login. No header has this character."""
+
 CONTEXT_CHARS = 24
 MAX_PLACES = 1000
 FIRST_MARK = 0xD800
 """Each place is marked by a high surrogate, which no decoded text has."""
 
-_WORDS = re.compile(r"[^\s/?&=;,\"']+"), re.compile(r"[A-Za-z0-9]+")
+_DELIMITED_WORD = re.compile(r"[^\s/?&=;,\"']+")
+_ALPHANUMERIC_WORD = re.compile(r"[A-Za-z0-9]+")
 _TOKEN = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f-]{21}|(?<![A-Za-z0-9])(?!\d+\b)[0-9a-f]{8,32}\b")
 """A UUID, or random hexadecimal digits."""
 _TIME = re.compile(r"(?:\d{4}-\d\d-\d\d.)?\d\d(?:(?::|%3A)\d\d){1,2}(\.\d*[1-9])?[.0]*Z?|\b[12]\d{9}\b(\.\d*[1-9])?")
@@ -68,6 +78,10 @@ class Transcript(NamedTuple):
     addresses: Mapping[str, str] = {}
     """Where it reaches each program. Its requests have that in their Host header."""
 
+    def request(self, step: int) -> RelayedRequest:
+        request, _response = self.exchanges[step]
+        return request
+
 
 class Unpredictable(Exception):
     """A request cannot be sent ahead of its time. The text says why, with `{}` for the name of `step`."""
@@ -78,12 +92,16 @@ class Unpredictable(Exception):
 
 
 class _Source(NamedTuple):
+    """A field of a step's request or answer, from which a later request may take a value."""
+
     step: int
     is_answer: bool
     name: str
 
 
 class _Place(NamedTuple):
+    """Where a request has the value of a `source`: right after the text `context`, or anywhere if that is empty."""
+
     source: _Source
     encode: Callable[[str], str]
     context: str
@@ -105,7 +123,7 @@ class Template(NamedTuple):
 
 def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
     """Return how to make the request of step `later` once that of `step` has arrived. Raises Unpredictable."""
-    texts = [_as_text(transcript.exchanges[later][0]) for transcript in transcripts]
+    texts = [_as_text(transcript.request(later)) for transcript in transcripts]
     if max(map(len, texts)) > MAX_CHARS:
         raise Unpredictable(f"{{}} is longer than {MAX_CHARS // 1000} kB", later)
     sources = _varying([_values_before(transcript, later) for transcript in transcripts])
@@ -136,10 +154,12 @@ def predict(template: Template, transcript: Transcript, donor: Transcript | None
 
 def _varying(tables: list[dict[_Source, str]]) -> dict[_Source, _Column]:
     """Return all that differs between the iterations, the longest first."""
-    # Of equal values the latest: two counters may run side by side for a while.
+    # Of equal values, the latest comes first, because two counters may run side by side for a while.
     columns = {source: [table.get(source, "") for table in tables] for source in reversed(tables[0])}
-    varying = [(source, values) for source, values in columns.items() if all(values) and len(set(values)) > 1]
-    return dict(sorted(varying, key=lambda each: -len(each[1][0])))
+    varying = [source for source, values in columns.items() if all(values) and len(set(values)) > 1]
+    first_iteration = tables[0]
+    varying.sort(key=lambda source: -len(first_iteration[source]))
+    return {source: columns[source] for source in varying}
 
 
 def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | None:
@@ -148,7 +168,7 @@ def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | No
     is_certain = _are_distinct(values) and not all(map(_has_whole_seconds, values))
     for encode in _ENCODINGS:
         encoded = list(map(encode, values))
-        if not all(map(str.__contains__, texts, encoded)):
+        if not all(value in text for text, value in zip(texts, encoded, strict=True)):
             continue
         if min(map(len, encoded)) >= MIN_UNIQUE_CHARS:
             return _Place(source, encode, "", is_certain)
@@ -177,7 +197,7 @@ def _marked(text: str, place: _Place, value: str, number: int) -> str:
 
 
 def _are_distinct(values: _Column) -> bool:
-    return len(set(values)) == len(values) > 0
+    return bool(values) and len(set(values)) == len(values)
 
 
 def _has_whole_seconds(value: str) -> bool:
@@ -197,7 +217,7 @@ def _require_free(texts: _Column, sources: dict[_Source, _Column], transcripts: 
             continue
         if source.is_answer:
             raise Unpredictable("it needs a value from the answer to {}", source.step)
-        if transcripts[0].exchanges[source.step][0].method != "GET":
+        if transcripts[0].request(source.step).method != "GET":
             raise Unpredictable("it needs a value that {} sends first", source.step)
         looked_up.append(values)
 
@@ -208,7 +228,10 @@ def _require_unanswered(texts: _Column, transcripts: Sequence[Transcript], step:
     constant = set(words[0]).intersection(*words)
     left = [[word for word in each if word not in constant] for each in words]
     for number in sorted(each for each in transcripts[0].exchanges if each < later):
-        taken = [_first_seen_in_answer(*each, number) for each in zip(left, transcripts, strict=True)]
+        taken = [
+            _first_seen_in_answer(own_words, transcript, number)
+            for own_words, transcript in zip(left, transcripts, strict=True)
+        ]
         if any(map(_may_be_ids, zip(*taken, strict=False))):
             if number < step:
                 raise Unpredictable("chaosctl cannot tell which value it takes from the answer to {}", number)
@@ -225,7 +248,7 @@ def _first_seen_in_answer(words: list[str], transcript: Transcript, step: int) -
 
 
 def _words_with_digits(text: str) -> list[str]:
-    return [word for word in _WORDS[1].findall(_TIME.sub(" ", text)) if not word.isalpha()]
+    return [word for word in _ALPHANUMERIC_WORD.findall(_TIME.sub(" ", text)) if not word.isalpha()]
 
 
 def _may_be_ids(words: Sequence[str]) -> bool:
@@ -239,7 +262,8 @@ def _may_be_ids(words: Sequence[str]) -> bool:
 
 def _donated(template: Template, donor: Transcript) -> str:
     """Return the request of a donor, with a mark in each place."""
-    text, values = _as_text(donor.exchanges[template.later][0]), _values_before(donor, template.later)
+    text = _as_text(donor.request(template.later))
+    values = _values_before(donor, template.later)
     for number, place in enumerate(template.places):
         if value := values.get(place.source):
             text = _marked(text, place, value, number)
@@ -270,18 +294,26 @@ def _as_request(text: str) -> RelayedRequest:
     head, _, body = text.partition("\n\n")
     first_line, *lines = head.split("\n")
     method, _, target = first_line.partition(" ")
-    headers = {name: _encoded_login(value) for name, _, value in (line.partition(": ") for line in lines)}
+    headers = {}
+    for line in lines:
+        name, _, value = line.partition(": ")
+        headers[name] = _encoded_login(value)
     return RelayedRequest(method, target, headers, body.encode(errors="surrogateescape"))
 
 
 def _decoded_login(header: str) -> str:
-    """Base64 would hide whose name it has. No header has the NUL that marks the result."""
+    """Return a header with its Basic login in plain text, because Base64 would hide the user's name."""
     login = _BASIC_LOGIN.fullmatch(header)
-    return "\0" + b64decode(login[1]).decode(errors="surrogateescape") if login else header
+    if login is None:
+        return header
+    return LOGIN_MARK + b64decode(login[1]).decode(errors="surrogateescape")
 
 
 def _encoded_login(header: str) -> str:
-    return f"Basic {b64encode(header[1:].encode(errors='surrogateescape')).decode()}" if header[:1] == "\0" else header
+    if not header.startswith(LOGIN_MARK):
+        return header
+    login = header.removeprefix(LOGIN_MARK).encode(errors="surrogateescape")
+    return f"Basic {b64encode(login).decode()}"
 
 
 def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
@@ -296,9 +328,11 @@ def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
                 _Source(number, is_answer=True, name=name): value for name, value in _fields(head, response.body)
             }
     values = {}
-    for source in sorted((each for each in fields if each.step < later), key=lambda each: each[:2]):
-        for level, pattern in enumerate(_WORDS):
-            for number, word in enumerate(pattern.findall(_TIME.sub(" ", fields[source][:2000]))):
+    earlier = [source for source in fields if source.step < later]
+    for source in sorted(earlier, key=lambda each: (each.step, each.is_answer)):
+        text = _TIME.sub(" ", fields[source][:MAX_SPLIT_CHARS])
+        for level, pattern in enumerate((_DELIMITED_WORD, _ALPHANUMERIC_WORD)):
+            for number, word in enumerate(pattern.findall(text)):
                 values[source._replace(name=f"{source.name}[{level}.{number}]")] = word
         values[source] = fields[source]
     return values
@@ -308,7 +342,8 @@ def _sent_fields(transcript: Transcript) -> dict[_Source, str]:
     fields: dict[_Source, str] = {}
     for number, (request, _response) in transcript.exchanges.items():
         path, _, query = request.target.partition("?")
-        head = [*(("path", part) for part in path.split("/")), *parse_qsl(query)]
+        head = [("path", part) for part in path.split("/")]
+        head += parse_qsl(query)
         head += [(name, _decoded_login(value)) for name, value in request.headers.items()]
         fields |= {_Source(number, is_answer=False, name=name): value for name, value in _fields(head, request.body)}
     return fields
@@ -321,7 +356,7 @@ def _fields(head: list[tuple[str, str]], body: bytes) -> Iterator[tuple[str, str
         in_body = list(_leaves(json.loads(text), "body"))
     except (ValueError, RecursionError):
         in_body = [field for pattern in _FIELDS_IN_TEXT for field in pattern.findall(text)]
-        in_body = in_body or parse_qsl(text) or [("body", text[:200])]
+        in_body = in_body or parse_qsl(text) or [("body", text[:MAX_PLAIN_BODY_CHARS])]
     seen: Counter[str] = Counter()
     for name, value in head + in_body:
         seen[name] += 1
@@ -329,8 +364,11 @@ def _fields(head: list[tuple[str, str]], body: bytes) -> Iterator[tuple[str, str
 
 
 def _leaves(value: object, path: str) -> Iterator[tuple[str, str]]:
-    if isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+    if isinstance(value, dict):
+        for key, item in value.items():
             yield from _leaves(item, f"{path}.{key}")
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _leaves(item, f"{path}.{index}")
     else:
         yield path, str(value)

@@ -36,7 +36,8 @@ class Replicas:
     @property
     def _programs(self) -> dict[str, list[str]]:
         """The nodes of each program that has several."""
-        role_of, services = self.harness.reference.warm_up.role_of, self.harness.client.system.replicas()
+        role_of = self.harness.reference.warm_up.role_of
+        services = self.harness.client.system.replicas()
         replicated = {name: nodes for name, nodes in services.items() if len(nodes) > 1}
         return {name: nodes for name, nodes in replicated.items() if role_of(name) in ("api", "worker")}
 
@@ -61,11 +62,18 @@ class Replicas:
         if len(workers) != 1:
             return
         self.first_active[name] = active = workers.pop()
-        polls = set().union(*(self.polls.get(node, ()) for node in self._programs[name]))
+        polls = self._polls_of_program(name)
         of_active = {client.kind_of(each) for each in calls if each.source == active}
         of_others = {client.kind_of(each) for each in calls if each.source != active}
-        self.active_polls[name], self._standby_polls[name] = polls - of_others, polls - of_active
+        self.active_polls[name] = polls - of_others
+        self._standby_polls[name] = polls - of_active
         self.harness.reference.warm_up.services[name].has_standby = bool(polls - (of_active & of_others))
+
+    def _polls_of_program(self, name: str) -> set[MessageKind]:
+        polls: set[MessageKind] = set()
+        for node in self._programs[name]:
+            polls.update(self.polls.get(node, ()))
+        return polls
 
     def _background_work(self) -> set[MessageKind]:
         work: set[MessageKind] = set()
@@ -74,6 +82,7 @@ class Replicas:
         return work
 
     def _learn_leases(self, name: str, calls: list[LabelledMessage]) -> None:
+        """Note a program's leases: the tables and keys that it writes while idle, and that no request writes."""
         client, reference = self.harness.client, self.harness.reference
         data: set[str] = set()
         for request in reference.warm_up.requests:
@@ -92,11 +101,8 @@ class Replicas:
         """Count to the lease what only a run with a takeover has changed, such as the highest fencing token."""
         reference = self.harness.reference
         data = reference.scope(request.name for request in reference.warm_up.requests).tables
-        rows = [
-            each
-            for each in reference.scope(reference_run.requests).own(reference_run.changes)
-            if each.store in ("table", "redis")
-        ]
+        changes = reference.scope(reference_run.requests).own(reference_run.changes)
+        rows = [each for each in changes if each.store in ("table", "redis")]
         service = reference.warm_up.services[name]
         service.leases = sorted(({row.table for row in rows} - data).union(service.leases))
         self.harness.application.journal.event(WarmedUp, warm_up=reference.warm_up)
@@ -109,14 +115,16 @@ class Replicas:
         """Return the polls with which a standby most likely asks for the lease, if the program has one."""
         if not self.harness.reference.warm_up.services[name].has_standby:
             return set()
-        polls = set().union(*(self.polls.get(node, ()) for node in self._programs[name])) - self.active_polls[name]
+        polls = self._polls_of_program(name) - self.active_polls[name]
         writing_lease = polls & self._lease_calls[name]
         return writing_lease or self._standby_polls[name] or polls
 
     async def active_first(self, name: str) -> list[str]:
         """Return the replicas of a program, a standby last. Their polls tell them apart, if anything does."""
-        client, nodes = self.harness.client, self.harness.client.system.replicas()[name]
-        since_ns, polls = client.clock.now_ns(), self.active_polls[name] or self._standby_polls[name]
+        client = self.harness.client
+        nodes = client.system.replicas()[name]
+        since_ns = client.clock.now_ns()
+        polls = self.active_polls[name] or self._standby_polls[name]
 
         def pollers() -> set[str]:
             return {each.source for each in client.messages_since(since_ns) if client.kind_of(each) in polls}
@@ -154,7 +162,8 @@ class Replicas:
         return not is_any_silent()
 
     def _may_be_hit(self, node: str, trial: Trial) -> bool:
-        client, fault = self.harness.client, trial.fault
+        client = self.harness.client
+        fault = trial.fault
         service = client.service_of(node)
         if trial.injection.absence and fault.is_reset:
             return node == trial.injection.absence.node
@@ -168,7 +177,8 @@ class Replicas:
     def _has_worked(self, node: str, since_ns: int) -> bool:
         """Return whether a node has sent all its polls. If it gets its jobs in another way, it must have done one."""
         client = self.harness.client
-        service, polls = client.service_of(node), self.polls.get(node, set())
+        service = client.service_of(node)
+        polls = self.polls.get(node, set())
         sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
         if self.harness.reference.warm_up.services[service].has_standby:  # It may have the other role by now.
             return any(self.polls.get(each, set()) <= sent for each in self._programs[service])

@@ -60,7 +60,10 @@ class ScenarioCheck:
         if trial.not_injected_reason or trial.fault.is_burst or is_blocked or len(trial.answers) < len(steps):
             return False
         if trial.is_retried:  # A repeat may succeed in another way, such as with 200 for 201.
-            return not (trial.answers[-1].is_error or (trial.answers[-1].is_refusal and self._has_failed(trial)))
+            last = trial.answers[-1]
+            if last.is_error:
+                return False
+            return not (last.is_refusal and self._has_failed(trial))
         answered = list(zip(steps, trial.answers, strict=True))
         if trial.race == "twice":  # The scenario knows nothing of the second request.
             answered = answered[:1]
@@ -103,7 +106,8 @@ def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redact
     "confirming" in place of "paid" says the same as 202 in place of 201: a recovery job will finish the work. A test
     of the usual case cannot expect either, so only the rows show whether that promise is kept.
     """
-    for row in (row for run in runs for row in run.changes):
+    rows = [row for run in runs for row in run.changes]
+    for row in rows:
         for path, passed in row.passed.items():
             final = redactor.digest(str(new_value(row, path)))
             on_the_way = {redactor.digest(value) for value in passed if isinstance(value, str)}
@@ -116,4 +120,5 @@ def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redact
 def _treatment(trial: Trial) -> tuple[object, ...]:
     """Return what a trial does to the scenario apart from its fault: the requests, the race, and a retry's answer."""
     last = trial.answers[-1]
-    return *trial.requests, trial.race, (last.status, last.shape) if trial.is_retried else None
+    retry_answer = (last.status, last.shape) if trial.is_retried else None
+    return *trial.requests, trial.race, retry_answer

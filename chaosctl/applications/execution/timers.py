@@ -87,10 +87,12 @@ class TimerWatch:
         has_locks = held.commits and not (held.writes or held.is_answer)
         rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
         first_ns = last_ns = 0  # When a timer was first and last seen to act.
-        rows, looked_ns = await self._rows(), held.time_ns
+        rows = await self._rows()
+        looked_ns = held.time_ns
         while True:
             await clock.sleep(MIN_WORK_PAUSE_NS)
-            old_rows, rows = rows, await self._rows()
+            old_rows = rows
+            rows = await self._rows()
             is_asked = any(map(self._is_check_back, self._client.activity_since(looked_ns)))
             if is_asked or (rows != old_rows and not self._may_be_usual_work(looked_ns)):
                 last_ns = clock.now_ns()

@@ -36,6 +36,7 @@ from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.faults.schedule import Schedule
 from chaosctl.services.experiment.default_plan import OUTAGE_S
 from chaosctl.services.requests.logs import LOG_DELAY_S
+from chaosctl.support.text import as_clause
 from chaosctl.support.units import to_ns
 
 
@@ -68,9 +69,11 @@ class TrialRunner:
             await self._prepare(steps, planned)
             return await self._run_phases(planned, steps, known_causes, after)
         except _Impossible as error:
-            reason, recovery = str(error), RecoveryResult()
+            reason = str(error)
+            recovery = RecoveryResult()
         except Diverged as error:  # The scenario did not get to its request, so an earlier trial may have done harm.
-            reason, recovery = str(error), await self.health.probe(None, known_causes)
+            reason = str(error)
+            recovery = await self.health.probe(None, known_causes)
         self._allow_late_changes()
         return replace(planned, injection=Injection(not_injected_reason=reason, absence=after), recovery=recovery)
 
@@ -149,7 +152,7 @@ class TrialRunner:
         """Return the one or two steps of a trial. Raises _Impossible."""
         steps = {step.name: step for step in self.harness.steps()}
         if unknown := [name for name in trial.requests if name not in steps]:
-            raise _Impossible(unknown_name_text("request", unknown[0], tuple(steps)).removesuffix("."))
+            raise _Impossible(as_clause(unknown_name_text("request", unknown[0], tuple(steps))))
         return [steps[name] for name in trial.requests]
 
     async def _prepare(self, steps: list[ScenarioStep], trial: Trial) -> None:
@@ -157,7 +160,8 @@ class TrialRunner:
         for (first, second), race in serial_orders(steps, trial.race):
             await self.harness.require([first, second], race)
             if first.number < second.number:
-                answer = self.harness.reference.runs_of([first.name, second.name], race)[0].answers[1]
+                run = self.harness.reference.runs_of([first.name, second.name], race)[0]
+                answer = run.answers[1]
                 if answer.status != second.status and (answer.is_refusal or answer.is_error):
                     raise _Impossible(f"sent ahead of its time, {second.name} gets {answer.status}")
         # Some clients give up only at their first reconnection, as in celery#8030. So an outage meets new programs.

@@ -39,7 +39,8 @@ class UnreadStores:
         self._services = harness.client.system.services
         self._queries = harness.application.queries
         self._warm_up = warm_up
-        self._since_s, self._since_ns = time.time(), harness.client.clock.now_ns()
+        self._since_s = time.time()
+        self._since_ns = harness.client.clock.now_ns()
 
     async def record(self, runs: Mapping[ScenarioStep, Sequence[ObservedRun]]) -> None:
         warm_up = self._warm_up
@@ -70,13 +71,14 @@ class UnreadStores:
     def _unread_services(self, reference_runs: list[list[LabelledMessage]]) -> Iterator[tuple[str, str]]:
         # Unread traffic has one label, so a write may look like a heartbeat. It counts if every reference run has it.
         commits = set.intersection(*map(self._commits, reference_runs))
-        commits = commits.union(*map(self._commits, map(self._client.without_background, reference_runs)))
+        for messages in reference_runs:
+            commits |= self._commits(self._client.without_background(messages))
         for call in sorted(commits):
             if why := self._why_unread(call, commits):
                 yield call.dest, why
 
     def _commits(self, messages: list[LabelledMessage]) -> set[MessageKind]:
-        """Return those that programs have sent to another service."""
+        """Return the commits that programs have sent to another service."""
         kinds = {self._client.kind_of(each) for each in messages if each.commits and not each.is_answer}
         role_of = self._warm_up.role_of
         return {kind for kind in kinds if role_of(kind.source) in ("api", "worker") and kind.source != kind.dest}
@@ -87,10 +89,11 @@ class UnreadStores:
             return self._why_link_is_unread(call.dest) if call.label == UNREAD_REQUEST else ""
         if table.kind:
             return "" if load_system(table.kind).is_broker else "is a server that chaosctl cannot read"
-        passes_on = any(each.source == call.dest for each in commits) or any(
-            source == call.dest and self._warm_up.services[dest].is_readable for source, dest in self._warm_up.links
-        )
-        return "" if passes_on else "may keep data, and has neither a `kind` nor `stub = true`"
+        commits_elsewhere = any(each.source == call.dest for each in commits)
+        callees = [dest for source, dest in self._warm_up.links if source == call.dest]
+        if commits_elsewhere or any(self._warm_up.services[name].is_readable for name in callees):
+            return ""  # It passes its data on.
+        return "may keep data, and has neither a `kind` nor `stub = true`"
 
     def _why_link_is_unread(self, service: str) -> str:
         reasons = self._client.traffic.why_unread
@@ -132,7 +135,8 @@ class UnreadStores:
                     if request := await playback.take(step):
                         since_s = time.time()
                         run = await self._harness.observe([step], [request])
-                        await self._client.clock.sleep(self._harness.work_pause_ns if step.commits else 0)  # A worker.
+                        worker_time_ns = self._harness.work_pause_ns if step.commits else 0
+                        await self._client.clock.sleep(worker_time_ns)
                         names[step] = _names(await self._written_files(since_s, files))
                         request.respond(run.replies[0].response)
         return names
@@ -151,7 +155,11 @@ class UnreadStores:
                 await self._queries.run(query_of(effect), service)
                 calls = [client.kind_of(each) for each in client.messages_since(since_ns) if not each.is_answer]
                 called &= {call.dest for call in calls if call.source == service}
-            sources |= called or {service, *_names({service: files.get(service, [])})}
+            if called:
+                sources |= called
+            else:
+                sources.add(service)
+                sources |= _names({service: files.get(service, [])})
         return sources
 
 

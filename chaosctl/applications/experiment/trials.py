@@ -90,7 +90,9 @@ class TrialTable(TableWithKinds):
     @property
     def link(self) -> tuple[str, str]:
         """The sender and the receiver between which the fault begins, with "" for one that it does not name."""
-        return (self.trigger.source or "", self.trigger.dest or "") if self.trigger else ("", "")
+        if self.trigger is None:
+            return "", ""
+        return self.trigger.source or "", self.trigger.dest or ""
 
     @property
     def failed_service(self) -> str:

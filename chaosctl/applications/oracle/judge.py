@@ -58,7 +58,8 @@ def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[
 
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     analysis = TrialAnalysis(trial, reference)
-    symptoms, ending = find_symptoms(analysis), _ending(analysis)
+    symptoms = find_symptoms(analysis)
+    ending = _ending(analysis)
     if ending == "neither" and symptoms and symptoms[0].is_question:
         ending = "unclear"
     if symptoms or trial.not_injected_reason:
@@ -82,7 +83,8 @@ def _symptoms_of(
 ) -> Iterator[Symptom]:
     """Yield the symptoms of one topic. After a difference to review, it is judged again without that data."""
     for anomaly in find_anomalies(groups, analysis):
-        review = None if all_data_matters and not anomaly.type.is_weak else find_review(anomaly, analysis)
+        may_need_review = anomaly.type.is_weak or not all_data_matters
+        review = find_review(anomaly, analysis) if may_need_review else None
         diagnosis = diagnose(review.anomaly, analysis, review.choices) if review else diagnose(anomaly, analysis)
         if not _follows_from_being_stuck(diagnosis, analysis.trial):
             yield symptom_of(diagnosis, analysis)

@@ -31,6 +31,7 @@ class LongRace(NamedTuple):
 def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold | LongRace]:
     """Return one hold for each kind of call, in the request that does most."""
     holds: dict[object, LongHold | LongRace] = {}
+    # Requests that are refused or fail come last.
     busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
     for request in busiest_first:
         links = {(each.message.source, each.message.dest) for each in holds.values()}

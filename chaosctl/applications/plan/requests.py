@@ -163,9 +163,10 @@ class RequestPlanner:
 
     def _outer_calls(self) -> list[UsualMessage]:
         """Return the first and the last call on each link that is no commit."""
-        others = [each for each in self._firsts if not (each.commits or each.is_answer or each.caller == CLIENTS)]
         by_link = defaultdict(list)
-        for message in others:
+        for message in self._firsts:
+            if message.commits or message.is_answer or message.caller == CLIENTS:
+                continue
             if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
                 by_link[message.source, message.dest].append(message)
         return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
@@ -209,7 +210,8 @@ class RequestPlanner:
 
     def failover(self, by: Failure, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
         """Return a trial that fails one replica at a message, until another one has taken over."""
-        program, replica = message.source, "a standby" if standby else "the active"
+        program = message.source
+        replica = "a standby" if standby else "the active"
         fault = FailoverTrial(request=self._name, when=_trigger_at(message), target=program, by=by, standby=standby)
         trial = self._planned(fault, f"{by} of {replica} {program}", message)
         trial.covers = f"failover of {program}" if by == "pause" and not standby else ""
@@ -217,7 +219,8 @@ class RequestPlanner:
 
     def overtaken_leader(self, step: UsualMessage) -> PlannedTrial:
         """Return a pause during which the next leader writes newer data, at best for a later request."""
-        program, message = step.source, self._before_transaction(step)
+        program = step.source
+        message = self._before_transaction(step)
         rivals = (each.request.name for each in self.neighbours() if each.steps_in_background(program))
         against = next(rivals, ANOTHER_USER if self.request.is_idempotent else ITSELF)
         fault = FailoverTrial(
@@ -258,8 +261,11 @@ class RequestPlanner:
 
     def races_with_itself(self) -> Iterator[PlannedTrial]:
         holds = self._holds(self.messages, shared=set())
-        limits = {against: MAX_HOLDS[race_against(against)] for against in RACES_WITH_ITSELF}
-        yield from in_turns([self._race(each, against) for each in holds[:limit]] for against, limit in limits.items())
+        races_by_rival = []
+        for against in RACES_WITH_ITSELF:
+            limit = MAX_HOLDS[race_against(against)]
+            races_by_rival.append([self._race(message, against) for message in holds[:limit]])
+        yield from in_turns(races_by_rival)
 
     def races_with(self, other: "RequestPlanner") -> list[PlannedTrial]:
         """Return the races in which this request is held, and the other one overtakes it."""
@@ -279,14 +285,18 @@ class RequestPlanner:
     def _can_hold(self, message: UsualMessage) -> bool:
         """Return whether this is a call of or to a program that writes, locks or commits."""
         is_call = not (message.is_answer or message.is_delivery) and message.caller != CLIENTS
-        return is_call and bool(self._program_of(message)) and bool(message.commits or message.writes or message.locks)
+        if not is_call or not self._program_of(message):
+            return False
+        return bool(message.commits or message.writes or message.locks)
 
     def _race(self, message: UsualMessage, against: str, until: RaceEnd | None = None) -> PlannedTrial:
         """Return a race that holds this message.
 
         If both requests share a connection, that hold blocks the second too. So its fallback holds the answer before.
         """
-        action = f"{_race_text(against)}, held" + (f" until {until}" if until else "")
+        action = f"{_race_text(against)}, held"
+        if until:
+            action += f" until {until}"
         is_required = against in RACES_WITH_ITSELF and not until
 
         def held_at(held: UsualMessage) -> PlannedTrial:
@@ -317,7 +327,8 @@ class RequestPlanner:
         return self._planned(HalfOpenTrial(request=self._name, when=_trigger_at(message)), "half-open", message)
 
     def crash(self, service: str, message: UsualMessage | None, *, is_outage: bool = False) -> PlannedTrial:
-        action, length_s = ("outage", OUTAGE_S) if is_outage else ("crash", RESTART_AFTER_S)
+        action = "outage" if is_outage else "crash"
+        length_s = OUTAGE_S if is_outage else RESTART_AFTER_S
         when = _trigger_at(message) if message else None
         fault = CrashTrial(request=self._name, when=when, target=service, restart_after=_exactly(length_s))
         trial = self._planned(fault, f"{action} of {service}", message)
@@ -341,7 +352,9 @@ class RequestPlanner:
     def _delay(self, message: UsualMessage) -> PlannedTrial:
         """Return a delay. If the program has replicas, another one polls meanwhile."""
         program = self._warm_up.services[self._program_of(message)]
-        delay_s = max(MIN_DELAY_S, self._warm_up.work_pause_s if program.replicas > 1 else 0)
+        delay_s = MIN_DELAY_S
+        if program.replicas > 1:
+            delay_s = max(delay_s, self._warm_up.work_pause_s)
         fault = DelayTrial(request=self._name, when=_trigger_at(message), amount=_exactly(round(delay_s, 1)))
         return self._planned(fault, "delay", message)
 
@@ -355,7 +368,10 @@ class RequestPlanner:
 
 def in_turns(lists: Iterable[list[_Item]]) -> list[_Item]:
     """Return the first item of each list, then the second of each, and so on."""
-    return [item for turn in zip_longest(*lists) for item in turn if item]
+    items: list[_Item] = []
+    for turn in zip_longest(*lists):
+        items += [item for item in turn if item]  # A list that has ended gives None.
+    return items
 
 
 def _spread(items: Sequence[_Item], limit: int) -> list[_Item]:

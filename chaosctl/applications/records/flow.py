@@ -69,13 +69,17 @@ def _requests_in(messages: Sequence[JoinedMessage]) -> list[JoinedMessage]:
 
 
 def _statuses(recording: Recording, messages: Sequence[JoinedMessage], trial: Trial) -> Iterator[tuple[int, str]]:
-    """Yield the ID and the label of each answer that a client got. A form may refuse with status 200."""
+    """Yield the ID and the label of each answer that a client got.
+
+    The label points out an unusual success, because an HTML form may refuse with status 200.
+    """
     reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
         name = trial.requests[position if trial.race else 0]
         usual = [reference_run.answers[0] for reference_run in reference_runs if reference_run.requests == [name]]
         label = answer.status
         if usual and not (answer.is_error or answer.is_refusal or is_like(answer, usual)):
-            label += f", not the usual {'answer' if label == usual[0].status else usual[0].status}"
+            usual_text = "answer" if answer.status == usual[0].status else usual[0].status
+            label += f", not the usual {usual_text}"
         if request.answer and not request.answer.is_lost:
             yield request.answer.sent.id, label

@@ -63,7 +63,7 @@ class Change(Record, kw_only=True):
 
     store: Store = "table"
     table: str
-    """Or the name of the stub, of the effect, or of the key with `*` for what varies."""
+    """The name of the table, of the stub, of the effect, or of the key with `*` for what varies."""
     verb: Literal["new", "changed", "gone"] = "new"
     cells: dict[str, tuple[Cell, Cell]] = {}
     """The old and the new value of each column or JSON path that differs."""
@@ -93,18 +93,20 @@ class Change(Record, kw_only=True):
     def step_at(self, path: str) -> float:
         """Return by how much a number has risen, from 0 if it is new. Other cells give 0."""
         old, new = self.cells.get(path, (None, None))
-        return new - (old or 0) if isinstance(new, float) and isinstance(old, float | None) else 0
+        if isinstance(new, float) and isinstance(old, float | None):
+            return new - (old or 0)
+        return 0
 
 
 class Answer(FrozenRecord, frozen=True, kw_only=True):
     """What a client got."""
 
     status: str
-    """That of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    """The HTTP status, or "no answer". An operation of the file has "ok", "refused" or "error"."""
     shape: str = ""
     """The keys at the top of a JSON body, or the target of a redirect. They tell an error that has status 200."""
     digest: str = ""
-    """Of the body and the cookies, without times."""
+    """The digest of the body and the cookies, without times."""
     texts: tuple[str, ...] = ()
     """The digests of the first texts in the body, one of which may be the status of a row."""
     is_error: bool = False
@@ -173,13 +175,15 @@ class UsualMessage(Record, kw_only=True):
 
     def triggers(self, fault: TrialTable) -> bool:
         """Return whether a fault waits for this message."""
-        when, own = fault.trigger, (self.source, self.dest, self.label, self.nth)
+        when = fault.trigger
+        own = (self.source, self.dest, self.label, self.nth)
         return when is not None and own == (when.source, when.dest, when.message, when.nth)
 
     def __str__(self) -> str:
         if self.dest == CLIENTS:
             return f"the answer of {self.source} to the client"
-        return f"{self.source} -> {self.dest}: {self.label}" + (f" #{self.nth}" if self.nth > 1 else "")
+        number = f" #{self.nth}" if self.nth > 1 else ""
+        return f"{self.source} -> {self.dest}: {self.label}{number}"
 
 
 class KnownLock(Record, kw_only=True):
@@ -205,7 +209,7 @@ class KnownRequest(Record, kw_only=True):
     name: str
     """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
     status: str = ""
-    """Of its usual answer."""
+    """The status of its usual answer."""
     is_operation: bool = False
     """Whether it is an entry of `operations`, which has one ID for all its effects."""
     is_only_passed_on: bool = False
@@ -247,7 +251,11 @@ class KnownRequest(Record, kw_only=True):
         return {each.dest for each in self.messages if each.commits and not each.is_answer}
 
     def _writes_data_of(self, other: "KnownRequest") -> bool:
-        """Two servers may each have a table of one name. But one that is only read may be a replica of the other."""
+        """Return whether this request writes a table or key that the other uses.
+
+        Two servers may each have a table of one name, so the server must be the same too. But a table that the other
+        only reads counts on any server, because that may be a replica.
+        """
         written = {(each.callee, name) for each in self.messages for name in each.writes}
         theirs = {(each.callee, name) for each in other.messages for name in (*each.reads, *each.writes)}
         return bool(written & theirs or self.writes & (other.reads - other.writes))
@@ -288,7 +296,7 @@ class ProcessName(NamedTuple):
     table: str
     path: str
     position: int
-    """Of the word in its text, from 0."""
+    """The position of the word in its text, from 0."""
 
 
 class WarmUp(Record, kw_only=True):
@@ -306,10 +314,10 @@ class WarmUp(Record, kw_only=True):
     idle_stamped: list[str] = []
     """The tables in which the idle application only sets a time to now, which makes no `Change`."""
     process_names: list[ProcessName] = []
-    """Those that were proven later, by other instances of the search or by runs that are no reference."""
+    """The names that were proven later, by other instances of the search or by runs that are no reference."""
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
-    """Those that are read."""
+    """The tables that are read."""
     too_large: list[str] = []
     work_pause_s: float = 0.0
     """The silence after which work in the background is over."""
@@ -455,7 +463,7 @@ class Observation(FrozenRecord, frozen=True, kw_only=True):
     """What the requests of a trial have got and changed, as of one reading."""
 
     answers: list[Answer] = []
-    """Of each request that was sent, the retries included."""
+    """The answer to each request that was sent, the retries included."""
     changes: list[Change] = []
     read_error: str = ""
     """Why the changes could not be read."""
@@ -562,8 +570,11 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     @property
     def is_cut_short(self) -> bool:
         """Whether a wait was short, because an earlier trial had waited for the same in vain."""
-        is_wait_short = not self.in_doubt.is_proven if self.in_doubt else self.waiting.is_cut_short
-        return is_wait_short or self.recovery.is_cut_short
+        if self.recovery.is_cut_short:
+            return True
+        if self.in_doubt:
+            return not self.in_doubt.is_proven
+        return self.waiting.is_cut_short
 
     # What follows from the fault.
 
@@ -628,7 +639,8 @@ class ReferenceRunEnded(RunnerEvent):
     reference_run: ReferenceRun
 
     def __post_init__(self) -> None:
-        if not 0 < len(self.reference_run.requests) == len(self.reference_run.answers):
+        run = self.reference_run
+        if not run.requests or len(run.requests) != len(run.answers):
             raise ValueError("a reference run needs requests, and one answer for each")
 
 

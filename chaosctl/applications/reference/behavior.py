@@ -125,8 +125,8 @@ class ReferenceBehavior:
         """Return the scope of these requests, which is cached until the runner has added something."""
         names = frozenset(requests)
         warm_up = self.warm_up
-        version = len(self.runs) + len(warm_up.requests) + len(warm_up.idle_changes) + len(warm_up.idle_stamped)
-        version += len(warm_up.process_names)
+        records = (self.runs, warm_up.requests, warm_up.idle_changes, warm_up.idle_stamped, warm_up.process_names)
+        version = sum(len(each) for each in records)
         cached_version, scope = self._scopes.get(names, (None, None))
         if scope is None or cached_version != version:
             scope = RequestScope(self, names)
@@ -140,7 +140,10 @@ class ReferenceBehavior:
         view = self._views.setdefault(
             tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names], self._matters)
         )
-        view.warm_up, view.runs, view.trials, view.restarts = self.warm_up, self.runs, self.trials, self.restarts
+        view.warm_up = self.warm_up
+        view.runs = self.runs
+        view.trials = self.trials
+        view.restarts = self.restarts
         return view
 
     def is_ignored(self, name: str) -> bool:

@@ -6,7 +6,6 @@ jobs.meta.tries   The same for a field within JSON.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import chain
 
 from chaosctl.applications.records.trials import Change
 from chaosctl.applications.reference.comparison import DataComparison, Mismatch, by_kind, kinds_of
@@ -23,16 +22,20 @@ def differing_names(mismatch: Mismatch, comparison: DataComparison) -> list[str]
 
 def rows_that_differ_in(names: list[str], mismatch: Mismatch, comparison: DataComparison) -> Mismatch:
     """Return the part of a mismatch that shows these names."""
-    others = [
-        rows for rows, own in _differences(mismatch, comparison) if not any(is_inside(each, names) for each in own)
-    ]
-    return mismatch.without(chain(*others))
+    other_rows: list[Change] = []
+    for rows, differing in _differences(mismatch, comparison):
+        if not any(is_inside(name, names) for name in differing):
+            other_rows += rows
+    return mismatch.without(other_rows)
 
 
 def name_of(row: Change, path: str) -> str:
     """Return the name of a cell. The label of a call and the value of a Redis key stand for the whole."""
     path = path.removesuffix(ENTRIES).removesuffix(LENGTH).replace("[]", "")
-    return row.table if path == CALL_LABEL or (row.store, path) == ("redis", "value") else f"{row.table}.{path}"
+    is_redis_value = row.store == "redis" and path == "value"
+    if path == CALL_LABEL or is_redis_value:
+        return row.table
+    return f"{row.table}.{path}"
 
 
 def is_inside(name: str, others: Iterable[str]) -> bool:
@@ -52,13 +55,21 @@ def _differences(mismatch: Mismatch, comparison: DataComparison) -> Iterator[tup
     for kind in kinds_of(mismatch.changes):
         fewer, more = sorted((missing[kind], surplus[kind]), key=len)
         for row in fewer:
-            candidates = [comparison.different_paths(row, other) for other in more[:MAX_CANDIDATES]]
-            paths = min(candidates, key=len)
-            yield [row, more.pop(candidates.index(paths))], _names_of(row, paths)
+            paths_by_candidate = [comparison.different_paths(row, other) for other in more[:MAX_CANDIDATES]]
+            fewest_paths = min(paths_by_candidate, key=len)
+            most_similar = more.pop(paths_by_candidate.index(fewest_paths))
+            yield [row, most_similar], _names_of(row, fewest_paths)
         for row in more:
-            yield [row], _names_of(row, list(comparison.project(row) or row.cells) if row.verb == "changed" else [])
+            if row.verb == "changed":
+                updated_paths = list(comparison.project(row) or row.cells)
+                yield [row], _names_of(row, updated_paths)
+            else:
+                yield [row], [row.table]
 
 
 def _names_of(row: Change, paths: list[str]) -> list[str]:
+    """Return the names of these cells, or without any the table. A checksum counts only if nothing else differs."""
+    if not paths:
+        return [row.table]
     without_checksums = [path for path in without_items(paths) if not path.endswith(ENTRIES)]
-    return [name_of(row, path) for path in without_checksums or paths] or [row.table]
+    return [name_of(row, path) for path in without_checksums or paths]

@@ -56,7 +56,8 @@ def projections_for(cells_by_run: Sequence[Sequence[Pair]], process_names: Colle
     times = _KnownTimes(cells_by_run)
     if all(_by_months(old, new) for old, new in pairs):
         yield Projection(_by_months, is_exact=True)
-    if not any(word in process_names for old, new in pairs for word in written_words(old, new)):
+    words = chain.from_iterable(written_words(old, new) for old, new in pairs)
+    if not any(word in process_names for word in words):
         # A shared counter may have the same value in all runs, and drift later. So its difference comes first.
         yield Projection(times.by_difference, is_exact=True)
         yield Projection(times.by_value, is_exact=True)
@@ -173,8 +174,10 @@ class _KnownTimes:
 
 def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
     """Return whether midnight in UTC has come between two requests that write a date such as "today"."""
-    known_start_s, new_end_s = known.at_s - known.ahead_s, new.at_s - new.ahead_s + TOLERANCE_S
-    return new.at_s - known.at_s == DAY_S and new_end_s // DAY_S > known_start_s // DAY_S
+    known_start_s = known.at_s - known.ahead_s
+    new_end_s = new.at_s - new.ahead_s + TOLERANCE_S
+    has_midnight_passed = new_end_s // DAY_S > known_start_s // DAY_S
+    return has_midnight_passed and new.at_s - known.at_s == DAY_S
 
 
 def _by_months(old: Cell, new: Cell) -> int | None:

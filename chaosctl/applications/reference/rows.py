@@ -153,7 +153,8 @@ class Flattener:
             may_be_of_one_request = old_ids <= new_ids or new_ids <= old_ids
             if may_be_of_one_request:
                 are_equal = [value == new[new_index].get(column) for column, value in gone[old_index].items()]
-                similarity[old_index, new_index] = old_ids == new_ids, sum(are_equal), are_equal
+                # The same IDs count most, then the number of equal columns, and then how early these columns come.
+                similarity[old_index, new_index] = (old_ids == new_ids, sum(are_equal), are_equal)
         return sorted(similarity, key=lambda pair: similarity[pair], reverse=True)
 
     def cells(self, row: Row) -> dict[str, Cell]:
@@ -278,7 +279,8 @@ class Flattener:
         value = _parsed(value)
         if isinstance(value, dict) and depth < MAX_DEPTH:
             for key, inner in value.items():
-                yield from self._leaves(f"{path}.{key if _is_field(key) else '*'}", inner, depth + 1)
+                name = key if _is_field(key) else "*"
+                yield from self._leaves(f"{path}.{name}", inner, depth + 1)
         elif isinstance(value, list) and depth < MAX_DEPTH:
             yield f"{path}{LENGTH}", float(len(value))
             for inner in value:

@@ -49,21 +49,25 @@ class Confirmer:
         for suspects in group_by_cause(self._pool.suspects()).values():
             confirmed = [again[each.name] for each in suspects if each.name in again]
             untried = [each for each in suspects[:MAX_SUSPECTS_PER_CAUSE] if each.name not in repeated]
-            if confirmed:
+            is_certain = any(not each.symptom.doubt for each in confirmed)
+            if confirmed:  # Only a suspect without a doubt could add to that.
                 untried = [each for each in untried if not (each.symptom.doubt or each.is_cut_short)]
-            if untried and all(each.symptom.doubt for each in confirmed):
+            if untried and not is_certain:
                 waiting.append(untried[0].name)
         return waiting
 
     def waiting_reviews(self) -> list[str]:
         """Return the name of the next trial for each difference to review that is neither confirmed nor given up."""
         repeated = self._pool.taken_trials(repeats=True)
-        again = [suspect for _, done in self._pool.results(repeats=True) for suspect in done.suspects]
+        first_seen = [suspect for _, done in self._pool.results() for suspect in done.suspects]
+        seen_again = [suspect for _, done in self._pool.results(repeats=True) for suspect in done.suspects]
         waiting = []
-        for group in group_reviews(suspect for _, done in self._pool.results() for suspect in done.suspects):
-            best = {each.name: each.symptom.choices for each in group.suspects[:MAX_SUSPECTS_PER_CAUSE]}
-            if not any(each.symptom.choices == best.get(each.name) for each in again):
-                waiting += [name for name in best if name not in repeated][:1]
+        for group in group_reviews(first_seen):
+            choices_by_trial = {each.name: each.symptom.choices for each in group.suspects[:MAX_SUSPECTS_PER_CAUSE]}
+            is_confirmed = any(each.symptom.choices == choices_by_trial.get(each.name) for each in seen_again)
+            untried = [name for name in choices_by_trial if name not in repeated]
+            if untried and not is_confirmed:
+                waiting.append(untried[0])
         return waiting
 
     def is_due(self) -> bool:

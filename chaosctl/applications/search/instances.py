@@ -58,7 +58,9 @@ MAX_SILENCE_S = 20.0
 MAX_ATTEMPTS = 3
 """How often a run on a cluster is started, if its workers are lost."""
 
-_HEARTBEAT, _STOP = "", "stop"
+# The lines in a channel that are neither orders nor reports.
+_HEARTBEAT = ""
+_STOP = "stop"
 
 
 class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
@@ -130,7 +132,8 @@ class LocalInstance:
 
     def _listen(self, listener: Listener) -> None:
         assert self._process.stdout, "it is a pipe"
-        failure, folder = None, ""
+        failure = None
+        folder = ""
         with self._process.stdout as lines:
             for line in lines:
                 self._pulses_left = MAX_MISSED_PULSES
@@ -198,10 +201,12 @@ class Cluster:
         self.start(job, reports.put)
 
         def wait() -> Path:
-            ended, attempts = _wait_for_end(reports), 1
+            ended = _wait_for_end(reports)
+            attempts = 1
             while ended.is_killed and attempts < MAX_ATTEMPTS:
                 self.start(job, reports.put)
-                ended, attempts = _wait_for_end(reports), attempts + 1
+                ended = _wait_for_end(reports)
+                attempts += 1
             ended = unpack(ended, results, name)
             if ended.failure:
                 raise ended.failure.as_exception()
@@ -221,12 +226,16 @@ def unpack(ended: InstanceEnded, results: Path, name: str) -> InstanceEnded:
         return ended
     try:
         with tarfile.open(fileobj=io.BytesIO(ended.archive)) as tar:
-            seed = int(Path(ended.folder).name.partition("Z-")[2].partition("-")[0])
+            # A run's folder is named TIME-SEED, or TIME-SEED-NUMBER, and its time ends in Z.
+            _time, _, seed_and_number = Path(ended.folder).name.partition("Z-")
+            seed = int(seed_and_number.partition("-")[0])
             folder = create_run_folder(results, name, seed, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
             _extract(tar, folder)
     except (tarfile.TarError, EOFError, ValueError, OSError) as error:
         raise RunError(f"a worker has returned a damaged run: {error}") from error
-    failure = ended.failure and replace(ended.failure, error=ended.failure.error.replace(ended.folder, str(folder)))
+    failure = ended.failure
+    if failure:  # The worker's error may name files of the run, which are here now.
+        failure = replace(failure, error=failure.error.replace(ended.folder, str(folder)))
     return InstanceEnded(failure, ended.is_killed, str(folder))
 
 
@@ -240,7 +249,7 @@ def _extract(tar: tarfile.TarFile, folder: Path) -> None:
             path.mkdir(parents=True, exist_ok=True)
         elif member.isfile() and (content := tar.extractfile(member)):
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.touch(member.mode & 0o755 | 0o600)
+            path.touch(member.mode & 0o755 | 0o600)  # The owner can always read and write, and nobody else can write.
             with path.open("wb") as file:
                 shutil.copyfileobj(content, file)
 
@@ -261,16 +270,16 @@ class _RemoteInstance:
         self._orders.put(_STOP)
 
     def _run(self, job: Job, listener: Listener) -> None:
-        client, name = self._cluster.client, f"chaosctl-{uuid4().hex}"
+        client = self._cluster.client
+        name = f"chaosctl-{uuid4().hex}"
         ended = InstanceEnded(Failed("the cluster has lost a job."), is_killed=True)
         try:
             with closing(_Channel(client, f"{name}-orders", f"{name}-reports")) as channel:
                 channel.put(encode(job).decode())
                 ended = self._pass_lines(channel, client.submit(_run_on_worker, name, pure=False), listener)
         except (OSError, RuntimeError, CancelledError) as error:
-            ended = InstanceEnded(
-                Failed(f"the cluster has lost a job: {str(error) or type(error).__name__}"), is_killed=True
-            )
+            why = str(error) or type(error).__name__
+            ended = InstanceEnded(Failed(f"the cluster has lost a job: {why}"), is_killed=True)
         finally:  # Whatever Dask raises, the search must not wait for ever.
             listener(ended)
 
@@ -279,7 +288,8 @@ class _RemoteInstance:
         while True:
             was_done = future.done()
             for line in channel.get():
-                if isinstance(report := decode(line, Report | InstanceEnded), InstanceEnded):
+                report = decode(line, Report | InstanceEnded)
+                if isinstance(report, InstanceEnded):
                     return report
                 listener(report)
             if was_done or channel.is_silent:
@@ -328,9 +338,10 @@ def _without_secrets(job: Job) -> Job:
 
 
 def _wait_for_end(reports: queue.SimpleQueue[Report | InstanceEnded]) -> InstanceEnded:
-    while not isinstance(report := reports.get(), InstanceEnded):
-        pass
-    return report
+    while True:
+        report = reports.get()
+        if isinstance(report, InstanceEnded):
+            return report
 
 
 # On a worker of the cluster.
@@ -357,7 +368,8 @@ def _run_on_worker(name: str) -> None:
             os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
             job = replace(decode(lines[0], Job), results=results, is_temporary=True)
             ended = _relay(job, channel)
-            folder = ended.folder or next((str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}")), "")
+            latest_runs = (str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}"))
+            folder = ended.folder or next(latest_runs, "")
             archive = io.BytesIO()
             if folder and not ended.is_killed:
                 with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as tar:
@@ -369,7 +381,8 @@ def _run_on_worker(name: str) -> None:
 def _relay(job: Job, channel: _Channel) -> InstanceEnded:
     """Run an instance for the other side of the channel. It has ended when this returns or raises."""
     reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
-    instance, report = LocalInstance(job, reports.put), None
+    instance = LocalInstance(job, reports.put)
+    report = None
     try:
         while True:
             lines = channel.get()
@@ -381,7 +394,8 @@ def _relay(job: Job, channel: _Channel) -> InstanceEnded:
                 else:
                     instance.send(decode(line, Order))
             with suppress(queue.Empty):
-                if isinstance(report := reports.get(timeout=POLL_S), InstanceEnded):
+                report = reports.get(timeout=POLL_S)
+                if isinstance(report, InstanceEnded):
                     return report
                 channel.put(encode(report).decode())
     finally:

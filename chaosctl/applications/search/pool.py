@@ -101,7 +101,10 @@ class WorkerPool:
         return self._capacity is not None
 
     def has_room(self, *, repeats: bool) -> bool:
-        """Return whether another instance fits beside those that are present. One for suspects gets their CPU."""
+        """Return whether another instance fits beside those that are present.
+
+        One that repeats suspects needs no idle CPU, because the others begin no trial meanwhile.
+        """
         present_count = len(self.present())
         if present_count == 0:
             return True
@@ -165,7 +168,8 @@ class WorkerPool:
     def make_room(self) -> None:
         """Dismiss the newest worker of the plan that has no trial, unless a worker is leaving already."""
         unoccupied = [worker for worker in self.active(repeats=False) if not worker.trial]
-        if unoccupied and self.active() == self.present():
+        is_any_leaving = any(worker.is_leaving for worker in self.present())
+        if unoccupied and not is_any_leaving:
             unoccupied[-1].dismiss()
 
     def dismiss_unoccupied(self) -> None:

@@ -30,7 +30,8 @@ class StatusLine:
             self._logged_s = time.monotonic()
             self._progress.say(self.text())
         filled = BAR_CHARS * len(self._pool.results()) // max(1, len(self._record.plan))
-        self._progress.show(f"[{'#' * filled:{BAR_CHARS}}] {self.text()}")
+        bar = ("#" * filled).ljust(BAR_CHARS)
+        self._progress.show(f"[{bar}] {self.text()}")
 
     def announce_plan(self) -> None:
         trials = self._schedule.waiting_trials()

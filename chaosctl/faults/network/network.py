@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from itertools import product
 from random import Random
 from typing import Final, Literal, Protocol
 
@@ -101,7 +102,7 @@ class Network:
         return Delivery(self._in_order(message, times, now_ns)) if times else Delivery((), dropped="loss")
 
     def intercept(self, labelled: LabelledMessage) -> int | None:
-        """Apply the effects that aim at a message inside a TCP stream. Return its delay in ns, or None for a reset.
+        """Apply the effects that select a message inside a TCP stream. Return its delay in ns, or None for a reset.
 
         The proxy afterwards passes the message's bytes to `route`, like all other bytes. The latency of the link and
         all other effects apply there, so this method must not apply them too.
@@ -183,9 +184,12 @@ class Network:
 
     def cut_links(self, processes: Sequence[str]) -> set[LinkEnds]:
         """Return the links between these nodes that are blocked now."""
-        links = [(source, dest) for source in processes for dest in processes if source != dest]
+        links = [(source, dest) for source, dest in product(processes, processes) if source != dest]
         no_type = ""  # A cut of only one type of message does not match this, so it does not count as a blocked link.
-        return {(source, dest) for cut in self._cuts for source, dest in links if cut.matches(source, dest, no_type)}
+        blocked: set[LinkEnds] = set()
+        for cut in self._cuts:
+            blocked.update((source, dest) for source, dest in links if cut.matches(source, dest, no_type))
+        return blocked
 
     # The start and end of effects.
 

@@ -159,7 +159,7 @@ class LeaseGranted(Message):
 
 
 class SlotAccepted(ProposalAccepted, tag="accepted"):
-    """An acceptor accepted a command. That is too long for a diagram, and its slot says more."""
+    """An acceptor accepted a command. The caption names its slot, because a command is too long for a diagram."""
 
     caption = "accepts slot {slot}, ballot {ballot}"
     cells = {"last accepted": "slot {slot}, {ballot}"}
@@ -230,7 +230,8 @@ class LogProposer(Role["MultiPaxosOptions"]):
         """
         since = self.now() - BACKOFF_WINDOW * self.options.election_timeout_max
         self.recent_leaders = {ballot: at for ballot, at in self.recent_leaders.items() if since < at <= self.now()}
-        self.backoff_factor = min(2 ** max(0, len(self.recent_leaders) - USUAL_LEADER_COUNT), MAX_BACKOFF_FACTOR)
+        doublings = max(0, len(self.recent_leaders) - USUAL_LEADER_COUNT)
+        self.backoff_factor = min(2**doublings, MAX_BACKOFF_FACTOR)
         timeout = self.random.uniform(self.options.election_timeout_min, self.options.election_timeout_max)
         self.deadline = self.now() + self.backoff_factor * timeout
 
@@ -497,9 +498,9 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
             "accepted": Log(
                 ACCEPTED_PREFIX,
                 Proposal,
-                lambda it: it.command.text(),
-                lambda it: term_of(self, it.ballot),
-                term_name=lambda it: f"ballot {ballot_text(it.ballot)}",
+                text=lambda proposal: proposal.command.text(),
+                term=lambda proposal: term_of(self, proposal.ballot),
+                term_name=lambda proposal: f"ballot {ballot_text(proposal.ballot)}",
             ),
         }
 

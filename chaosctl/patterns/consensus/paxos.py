@@ -232,7 +232,8 @@ class Proposer(Role["PaxosOptions"]):
     async def start(self) -> None:
         """Restart with the last round that was synced, and without a ballot."""
         self.round: int = self.store.get("round", int, 0)
-        self.phase, self.ballot = IDLE, NO_BALLOT
+        self.phase = IDLE
+        self.ballot = NO_BALLOT
         self.promises: dict[str, Proposal | None] = {}
         self.accepted_by: set[str] = set()
         self.value: Value | None = None
@@ -242,15 +243,20 @@ class Proposer(Role["PaxosOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        is_idle = self.phase == IDLE
-        value = self.value if self.phase == ACCEPTING else self.waiting[0].value if self.waiting else None
-        answers = self.promises if self.phase == PREPARING else self.accepted_by
+        proposal = None
+        answered = None
+        if self.phase == PREPARING:
+            value = self.waiting[0].value if self.waiting else None
+            proposal = f"{value} in ballot {ballot_text(self.ballot)}"
+            answered = sorted(self.promises)
+        elif self.phase == ACCEPTING:
+            proposal = f"{self.value} in ballot {ballot_text(self.ballot)}"
+            answered = sorted(self.accepted_by)
+        label = "got promises of" if self.phase == PREPARING else "got acceptances of"
         return {
-            "proposes": None if is_idle else f"{value} in ballot {ballot_text(self.ballot)}",
-            "got promises of" if self.phase == PREPARING else "got acceptances of": None
-            if is_idle
-            else sorted(answers),
-            "resend": shapes.Countdown(None if is_idle else self.retransmit),
+            "proposes": proposal,
+            label: answered,
+            "resend": shapes.Countdown(None if self.phase == IDLE else self.retransmit),
             "next ballot": shapes.Countdown(self.on_refused),
         }
 
@@ -283,7 +289,9 @@ class Proposer(Role["PaxosOptions"]):
         The round is on disk before a `Prepare` leaves, so this node never uses a ballot twice, not even after a crash.
         """
         self.round += 1
-        self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}
+        self.phase = PREPARING
+        self.ballot = (self.round, self.node_id)
+        self.promises = {}
         ballot = self.ballot
         self.store.put("round", self.round)
         await self.store.sync("round")
@@ -296,7 +304,8 @@ class Proposer(Role["PaxosOptions"]):
             return  # A promise for an earlier ballot, or one more than needed.
         self.promises[promise.src] = promise.accepted
         if len(self.promises) >= self.phase_1_quorum():
-            self.phase, self.accepted_by = ACCEPTING, set()
+            self.phase = ACCEPTING
+            self.accepted_by = set()
             self.value = self.pick_value()
             self.emit(Proposed(ballot=self.ballot, value=self.value))
             await self.tell_acceptors(Accept(ballot=self.ballot, value=self.value))
@@ -318,9 +327,12 @@ class Proposer(Role["PaxosOptions"]):
         self.accepted_by.add(accepted.src)
         if len(self.accepted_by) >= self.phase_2_quorum():
             assert self.value is not None, "acceptors accept only what this node proposed"
-            self.phase, self.chosen = IDLE, self.value
+            self.phase = IDLE
+            self.chosen = self.value
             self.emit(ChosenSeen(ballot=self.ballot, value=self.value))
-            waiting, self.waiting, answer = self.waiting, [], ProposeOk(value=self.chosen)
+            waiting = self.waiting
+            self.waiting = []
+            answer = ProposeOk(value=self.chosen)
             for propose in waiting:
                 await self.reply(propose, answer)
 
@@ -336,7 +348,9 @@ class Proposer(Role["PaxosOptions"]):
         """Give up a ballot that was outbid, and begin a higher one after a random pause, which grows each time."""
         if self.phase == IDLE or refused.ballot != self.ballot:
             return
-        self.phase, self.round = IDLE, max(self.round, refused.promised[0])
+        self.phase = IDLE
+        promised_round, _ = refused.promised
+        self.round = max(self.round, promised_round)
         await self.sleep(self.random.uniform(0, self.backoff))
         self.backoff = min(2 * self.backoff, MAX_BACKOFF_GROWTH * self.options.backoff)
         await self.prepare()
@@ -415,7 +429,9 @@ class Acceptor(Role["PaxosOptions"]):
     async def tell_learners(self, learn: Learn) -> None:
         """Tell every learner, or only the distinguished one. A single acceptance does not choose a value (2.3)."""
         learners = self.placement["learner"]
-        for learner in learners[:1] if self.options.learners == "distinguished" else learners:
+        if self.options.learners == "distinguished":
+            learners = learners[:1]
+        for learner in learners:
             await self.send(learner, learn)
 
     def may_accept(self, ballot: Ballot) -> bool:

@@ -268,7 +268,8 @@ class Replica(Voter):
         elif appended.index < self.match_index[node]:
             # The follower denies entries that it has confirmed. Either this refusal is old, or its disk lost them. To
             # count on less is safe in both cases. They go with the next message, so that old refusals cause no flood.
-            self.match_index[node], self.next_index[node] = appended.index, appended.index + 1
+            self.match_index[node] = appended.index
+            self.next_index[node] = appended.index + 1
             return
         else:
             # Continue after the index that the follower names, but never move forward because of a refusal.

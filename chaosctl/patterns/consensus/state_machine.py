@@ -339,7 +339,8 @@ class LogStore(Role[LogStoreOptions]):
         if message.number < self.announcement_number:
             return
         self.announcement_number = message.number
-        is_new, self.leader = message.leader != self.leader, message.leader
+        is_new = message.leader != self.leader
+        self.leader = message.leader
         if is_new and message.leader:
             for request_id, question in list(self.read_questions.items()):
                 if request_id in self.waiting:

@@ -182,11 +182,13 @@ class Voter(Role["VoterOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
+        def text(vote: tuple[int, str]) -> str:
+            term, candidate = vote
+            return f"{term}, vote for {candidate}" if candidate else str(term)
+
         return {
             "state": self.state,
-            "term": Value(
-                "vote", tuple[int, str], lambda vote: f"{vote[0]}, vote for {vote[1]}" if vote[1] else vote[0]
-            ),
+            "term": Value("vote", tuple[int, str], text),
             "election timeout": Countdown(None if self.state == LEADER else self.deadline),
         }
 

@@ -176,12 +176,13 @@ class Server(Role["PrimaryBackupOptions"]):
     def variables(self) -> dict[str, Any]:
         if self.node_id not in self.nodes[:2]:
             return {}
+        uncopied_count = None
+        if self.is_leading and self.options.mode == "asynchronous":
+            uncopied_count = self.last_sequence - self.copied_up_to
         return {
             "keys": Table("key/", Entry, lambda entry: entry.value, label="key"),
             "last write": Value("key/", Entry, lambda rows: f"number {max((row.sequence for row in rows), default=0)}"),
-            "backup lacks": self.last_sequence - self.copied_up_to
-            if self.is_leading and self.options.mode == "asynchronous"
-            else None,
+            "backup lacks": uncopied_count,
             "backup timeout": Countdown(self.replicate),
         }
 
@@ -422,7 +423,10 @@ class Server(Role["PrimaryBackupOptions"]):
                 continue
             batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
             self.uncopied = dict(batch)
-            if batch and await self.replicate(view, batch) is None and view == self.view:
+            if not batch:
+                continue
+            error = await self.replicate(view, batch)
+            if error is None and view == self.view:
                 self.copied_up_to = highest_sequence(batch)
 
 

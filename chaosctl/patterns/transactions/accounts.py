@@ -70,7 +70,7 @@ class AuditOk(Message):
 VOTE_LOCK_TIMEOUT_S = 0.05
 """How long a participant of XA or TCC waits for a locked row before it refuses.
 
-Both have the same default, so that a comparison under contention shows their designs and not their patience.
+Both have the same default, so that a comparison under contention shows their designs and not their timeouts.
 """
 
 SWARM: dict[str, list[int | str]] = {

@@ -422,13 +422,15 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
         def text(stored: StoredMessage) -> str:
             return ", ".join(accounts.effects_text(payload.effects) for payload in stored.payloads)
 
-        is_half = [stored.is_half for stored in self.store.scan("message/", StoredMessage).values()]
+        messages = self.store.scan("message/", StoredMessage).values()
+        has_half = any(stored.is_half for stored in messages)
+        has_committed = any(not stored.is_half for stored in messages)
         return {
             "half messages": Table("message/", StoredMessage, lambda stored: text(stored) if stored.is_half else None),
             "to deliver": Table("message/", StoredMessage, lambda stored: None if stored.is_half else text(stored)),
             "dead letters": Table("dead/", StoredMessage, text),
-            "check-back": Countdown(self.check_until_decided if any(is_half) else None),
-            "resend": Countdown(None if all(is_half) else self.deliver_until_answered),
+            "check-back": Countdown(self.check_until_decided if has_half else None),
+            "resend": Countdown(self.deliver_until_answered if has_committed else None),
         }
 
     def stored(self, gid: str) -> StoredMessage | None:
@@ -459,7 +461,8 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
     async def check_until_decided(self, gid: str) -> None:
         """Step 5: ask the producer for the outcome, for as long as the message is half."""
         await self.sleep(self.options.check_after)
-        backoff, sign_of_life = Backoff(self), None
+        backoff = Backoff(self)
+        sign_of_life = None
         while (stored := self.stored(gid)) and stored.is_half:
             await self.check(gid, stored.producer)
             sign_of_life = await self.wait_for_next_try(backoff, stored.producer, sign_of_life)
@@ -484,7 +487,8 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
 
     async def deliver_until_answered(self, gid: str, failures: int) -> None:
         """Step 6: send each consumer its part, until all have consumed it, or one more failure is counted."""
-        backoff, sign_of_life = Backoff(self), None
+        backoff = Backoff(self)
+        sign_of_life = None
         is_repeated = failures > 0
         while (stored := self.stored(gid)) and stored.failures == failures:
             assert not stored.is_half, "only a committed message is delivered"
@@ -600,7 +604,8 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
 
 def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the broker, the others as resource managers; one node alone is both."""
-    return {"broker": nodes[:1], "resource-manager": nodes[1:] or nodes}
+    holders = nodes[1:] if len(nodes) > 1 else nodes
+    return {"broker": nodes[:1], "resource-manager": holders}
 
 
 MESSAGE_TRANSACTION = Pattern(

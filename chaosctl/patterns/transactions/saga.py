@@ -243,7 +243,10 @@ class ResourceManager(Role["SagaOptions"]):
         try:
             await self.carry_out(request)
         except RpcError as error:
-            if error.code != ErrorCode.ABORT or await self.refuse(request.gid):
+            if error.code != ErrorCode.ABORT:
+                raise
+            is_refused = await self.refuse(request.gid)
+            if is_refused:  # Else a duplicate has executed the step meanwhile.
                 raise
         await self.reply(request, Done())
 
@@ -268,7 +271,7 @@ class ResourceManager(Role["SagaOptions"]):
 
             for account, amount in sorted(request.effects.items()):  # The same order for all: no deadlock.
                 balance = await accounts.add_to_balance(transaction, account, amount)
-                if amount > 0 and 0 < self.options.limit < balance:
+                if amount > 0 and 0 < self.options.limit < balance:  # A limit of 0 means none.
                     raise RpcError(ErrorCode.ABORT, f"{account} may not hold {balance}")
             await transaction.put(f"effects/{request.gid}", request.effects)
             await transaction.put(f"fence/{request.gid}", Fence.EXECUTED)
@@ -351,7 +354,8 @@ class SagaOptions(AccountOptions, frozen=True):
 
 def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the orchestrator, the others as resource managers; one node alone is both."""
-    return {"orchestrator": nodes[:1], "resource-manager": nodes[1:] or nodes}
+    holders = nodes[1:] if len(nodes) > 1 else nodes
+    return {"orchestrator": nodes[:1], "resource-manager": holders}
 
 
 SAGA = Pattern(

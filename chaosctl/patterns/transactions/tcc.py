@@ -422,7 +422,8 @@ class TccOptions(AccountOptions, frozen=True):
 
 def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the transaction manager, the others as resource managers; one node alone is both."""
-    return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
+    holders = nodes[1:] if len(nodes) > 1 else nodes
+    return {"transaction-manager": nodes[:1], "resource-manager": holders}
 
 
 def reservations(played: Played) -> Iterator[CardLine]:
@@ -438,7 +439,7 @@ def money_given_back(played: Played) -> int:
     amount = 0
     for each in played.reported("prepared"):
         if (each["node"], each["gid"]) in cancelled:
-            amount -= min(0, *each["effects"].values())
+            amount -= min(0, *each["effects"].values())  # Only the withdrawal, which is negative, was reserved.
     return amount
 
 

@@ -328,12 +328,14 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         """Send the next participant its work, or begin phase 1 after the last. Abort if an answer comes too late."""
         answered = list(transaction.worked.values())
         if transaction.work:
-            await self.send(*transaction.work.pop(0))
+            participant, work = transaction.work.pop(0)
+            await self.send(participant, work)
         else:
             for worked in answered:
                 await self.reply(worked, Prepare(gid=transaction.gid))
         await self.sleep(self.options.vote_timeout)
-        if transaction.state == State.VOTING and len(transaction.worked) == len(answered):
+        has_proceeded = len(transaction.worked) != len(answered)  # Then a later call watches the next timeout.
+        if transaction.state == State.VOTING and not has_proceeded:
             why = "not all votes came in time"
             await self.abort(transaction, why, Cause.PARTICIPANT_TIMEOUT, self.timer("vote_timeout"))
 
@@ -449,8 +451,12 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         def new_balances(prepared: PreparedTransaction) -> str:
-            rows = [(key.partition("/"), bytes(value).decode()) for key, value in prepared.writes.items()]
-            return ", ".join(f"{name} → {value}" for (table, _, name), value in rows if table == "account")
+            balances = []
+            for key, value in prepared.writes.items():
+                table, _, account = key.partition("/")
+                if table == "account":
+                    balances.append(f"{account} → {bytes(value).decode()}")
+            return ", ".join(balances)
 
         return {
             "balances": accounts.BALANCES,
@@ -625,15 +631,18 @@ class TwoPhaseCommitOptions(AccountOptions, frozen=True):
 
 def place_roles(nodes: list[str]) -> Placement:
     """Make the first node the transaction manager and the others resource managers. A single node is both."""
-    return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
+    holders = nodes[1:] if len(nodes) > 1 else nodes
+    return {"transaction-manager": nodes[:1], "resource-manager": holders}
 
 
 def was_locked_for_a_second(played: Played) -> bool:
-    """Return whether a participant has waited so long for a decision."""
+    """Return whether a participant has waited at least a second for a decision."""
     outcomes = [*played.reported("committed"), *played.reported("aborted")]
     ends_ns = {(each["node"], each["gid"]): each["time"] for each in outcomes}
     for each in played.reported("prepared"):
-        if ends_ns.get((each["node"], each["gid"]), played.now_ns) - each["time"] >= 1e9:
+        end_ns = ends_ns.get((each["node"], each["gid"]), played.now_ns)
+        locked_s = (end_ns - each["time"]) / 1e9
+        if locked_s >= 1:
             return True
     return False
 

@@ -29,6 +29,7 @@ CODE_COLUMNS = 100
 """A diagram or a timeline of this width fits on a GitHub page without scrolling."""
 
 LEFT, RIGHT = "---", "---:"
+"""How Markdown writes the alignment of a column."""
 
 _MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 
@@ -48,7 +49,8 @@ def render(run: StoredRun) -> str:
 
 def render_baseline(comparison: BaselineComparison) -> str:
     """Return the section for a comparison with the baseline that did not pass."""
-    verdict, rows = comparison.verdict, list(baseline_text.table_rows(comparison))
+    verdict = comparison.verdict
+    rows = list(baseline_text.table_rows(comparison))
     headings = [heading.capitalize() for heading in baseline_text.COLUMNS]
     # A backtick in a command would end its code span, and cannot be escaped there.
     steps = [f"- {step.purpose}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
@@ -56,16 +58,18 @@ def render_baseline(comparison: BaselineComparison) -> str:
         f"## {UNICODE.verdicts[verdict]} {verdict.upper()}: {escape(baseline_text.title(comparison))}",
         escape(baseline_text.reason(comparison)),
         *map(escape, baseline_text.caveats_of(comparison)),
-        *([table([headings, *rows])] if rows else []),
-        "\n".join(steps),
     ]
+    if rows:
+        blocks.append(table([headings, *rows]))
+    blocks.append("\n".join(steps))
     return "\n\n".join(blocks) + "\n"
 
 
 def table(rows: Sequence[Sequence[str]], alignments: Sequence[str] = ()) -> str:
     """Return a table whose first row has the headings. By default, all columns but the first are aligned right."""
     headings, *body = (f"| {' | '.join(map(escape, row))} |" for row in rows)
-    alignments = alignments or [LEFT] + [RIGHT] * (len(rows[0]) - 1)
+    if not alignments:
+        alignments = [LEFT] + [RIGHT] * (len(rows[0]) - 1)
     return "\n".join([headings, f"|{'|'.join(alignments)}|", *body])
 
 

@@ -12,6 +12,7 @@ import io
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -54,18 +55,26 @@ class MeasuredRun:
     label: Sequence[LabelPart] = ()
     values: dict[MetricKey, Measurement] = field(default_factory=dict)
 
+    def varied_cells(self) -> dict[str, object]:
+        """Return the value that this run has for each key of `--vary`, by the name of its column."""
+        return {f"vary_{part['key']}": part["value"] for part in self.label if part["key"]}
+
 
 def render(runs: Sequence[MeasuredRun]) -> str:
     """Return the table, with one more column for each key of `--vary`."""
-    varied = dict.fromkeys(f"vary_{part['key']}" for run in runs for part in run.label if part["key"])
-    units = {key: measurement.unit for run in runs for key, measurement in run.values.items()}
+    varied: dict[str, object] = {}
+    units: dict[MetricKey, str] = {}
+    for run in runs:
+        varied |= run.varied_cells()
+        units |= {key: measurement.unit for key, measurement in run.values.items()}
+
     text = io.StringIO()
     writer = csv.DictWriter(text, [*RUN_COLUMNS, *varied, *VALUE_COLUMNS], lineterminator="\n")
     writer.writeheader()
     for run in runs:
         about_run = {column: getattr(run, column) for column in RUN_COLUMNS}
-        about_run = _as_safe(about_run | {f"vary_{part['key']}": part["value"] for part in run.label if part["key"]})
-        if not units:
+        about_run = _as_safe(about_run | run.varied_cells())
+        if not units:  # No run has any value, but each still gets a row.
             writer.writerow(about_run | {"is_lower_bound": False})
         for key, unit in units.items():
             measurement = run.values.get(key, Measurement(None, unit))
@@ -76,7 +85,8 @@ def render(runs: Sequence[MeasuredRun]) -> str:
 
 def recorded_run(folder: Path) -> MeasuredRun:
     """Return the run in a folder. Raises BadInput if it is damaged."""
-    run, origin = read_run(folder), read_origin(folder)
+    run = read_run(folder)
+    origin = read_origin(folder)
     info = run.recording.info
     measured = MeasuredRun(info.experiment, origin.text if origin else "", run.metadata.get("seed"), run=str(folder))
     if run.verdict is not None:
@@ -96,7 +106,8 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
     """Yield each seed that has ended, including those that crashed their worker."""
     name = sweep.experiment.name
     sweep.experiment.code.activate()  # The user's files define the units of the user's own metrics.
-    keys = {text: MetricKey.parse(text) for text in {text for result in sweep.results for text in result.metrics}}
+    key_texts = set(chain.from_iterable(result.metrics for result in sweep.results))
+    keys = {text: MetricKey.parse(text) for text in key_texts}
     units = {text: load(key.metric).unit for text, key in keys.items()}
     for result in sorted(sweep.results, key=lambda result: result.seed):
         values = {
@@ -115,5 +126,9 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
 
 def _as_safe(cells: Mapping[str, object]) -> dict[str, object]:
     """Return cells whose text can control neither a terminal nor a spreadsheet, because results are untrusted."""
-    texts = {column: escape_controls(cell) for column, cell in cells.items() if isinstance(cell, str)}
-    return {**cells, **{column: f"'{text}" if FORMULA.match(text) else text for column, text in texts.items()}}
+    safe = dict(cells)
+    for column, cell in cells.items():
+        if isinstance(cell, str):
+            text = escape_controls(cell)
+            safe[column] = f"'{text}" if FORMULA.match(text) else text
+    return safe

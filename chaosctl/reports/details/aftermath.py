@@ -76,18 +76,18 @@ def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
         return ""
     count = int(lost.value)
     at_least = "At least " if lost.is_lower_bound else ""
-    writes = f"{at_least}{count} acknowledged {plural(count, 'write')} {'is' if count == 1 else 'are'} lost"
+    verb = "is" if count == 1 else "are"
+    writes = f"{at_least}{count} acknowledged {plural(count, 'write')} {verb} lost"
     return join_nonempty(" ", f"{writes}{_where_lost(run.recording)}.", _when_lost(run))
 
 
 def _where_lost(recording: Recording) -> str:
     """Return " on n3" if other nodes still have all these writes, so that the replicas have diverged."""
     visibility = visibility_of(recording)
-    if (
-        not visibility.lost
-        or visibility.is_guess
-        or visibility.lost - kept_somewhere(visibility.lost, visibility.reads)
-    ):
+    if not visibility.lost or visibility.is_guess:
+        return ""
+    lost_everywhere = visibility.lost - kept_somewhere(visibility.lost, visibility.reads)
+    if lost_everywhere:
         return ""
     finals = (read for read in visibility.reads if read.call.invoked.final)
     nodes = {read.call.node for read in finals if not visibility.lost.isdisjoint(read.missed)}
@@ -161,23 +161,26 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
     """Yield a sentence if the answers of the system, or else those of one node, stayed slow after a fault."""
     if "stages" in recording.info.load.load_keys:  # The load itself has changed.
         return
+    rise = DISTURBED_RISE if is_disturbed else LASTING_RISE
     demand = demand_of(recording)
     answers = [call for call in demand.calls if call.is_answered]
-    for node in ("", *recording.info.nodes):
-        calls = [call for call in answers if node in ("", call.node)]
-        before, after = (
-            [call for call in calls if demand.phases.phase_at(call.due_ns) == each] for each in (BEFORE, AFTER)
-        )
+    for node in ("", *recording.info.nodes):  # "" stands for the whole system.
+        calls = [call for call in answers if not node or call.node == node]
+        before = [call for call in calls if demand.phases.phase_at(call.due_ns) == BEFORE]
+        after = [call for call in calls if demand.phases.phase_at(call.due_ns) == AFTER]
         if min(len(before), len(after)) < MIN_ANSWERS:
             continue
         usual_ns = _median_ns(before)
-        slow_ns = max((DISTURBED_RISE if is_disturbed else LASTING_RISE) * usual_ns, usual_ns + MIN_RISE_NS)
-        last = after[-max(MIN_ANSWERS, int(LAST_SHARE * len(after))) :]
+        slow_ns = max(rise * usual_ns, usual_ns + MIN_RISE_NS)
+        last_count = max(MIN_ANSWERS, int(LAST_SHARE * len(after)))
+        last = after[-last_count:]
         if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
-            end, usual = (format_rounded(each / NS_PER_MS, "ms") for each in (_median_ns(last), usual_ns))
+            end = format_rounded(_median_ns(last) / NS_PER_MS, "ms")
+            usual = format_rounded(usual_ns / NS_PER_MS, "ms")
+            where = f" at {node}" if node else ""
             fault = _fault_before_rise(after, slow_ns, recording)
             yield (
-                f"But latency{node and f' at {node}'} stayed high after {fault}: "
+                f"But latency{where} stayed high after {fault}: "
                 f"the median was {end} at the end, and {usual} before the faults."
             )
             return
@@ -186,13 +189,17 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
 def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recording) -> str:
     """Return the name of the earliest fault from which on the answers were slow between all faults."""
     faults = Phases.of(recording).faults
-    culprit, until = faults[-1], len(after)
+    culprit = faults[-1]
+    until = len(after)
     for fault in reversed(faults):
         since = next((index for index, call in enumerate(after) if call.due_ns >= fault.start_ns), until)
-        if since < until:
-            if _median_ns(after[since:until]) < slow_ns and until < len(after):
-                break
-            culprit, until = fault, since
+        if since >= until:  # No answer lies between this fault and the next.
+            continue
+        has_later_answers = until < len(after)
+        if has_later_answers and _median_ns(after[since:until]) < slow_ns:
+            break
+        culprit = fault
+        until = since
     return culprit.row.name
 
 

@@ -166,9 +166,10 @@ def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
     stale_count = round(stale.value * stale.samples) if stale and stale.value else 0
 
     if lost and lost.value:
-        phrase = f"{count_text(int(lost.value), f'acknowledged {noun}')} lost"
+        phrase = count_text(int(lost.value), f"acknowledged {noun}") + " lost"
         phrases["lost-writes"] = f"at least {phrase}" if lost.is_lower_bound else phrase
-    if doubled_count := max((check.doubled_count for check in failed_checks(run).values()), default=0):
+    doubled_count = max((check.doubled_count for check in failed_checks(run).values()), default=0)
+    if doubled_count:
         phrases["doubled-writes"] = f"{count_text(doubled_count, noun)} doubled"
     if stale and stale_count:
         phrases["stale-reads"] = f"{stale_count} of {stale.samples} reads stale"

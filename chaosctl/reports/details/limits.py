@@ -27,7 +27,7 @@ from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
-from chaosctl.support.text import printable
+from chaosctl.support.text import as_clause, printable
 from chaosctl.support.units import NS_PER_S
 
 MAX_LISTED_DAMAGES = 3
@@ -43,7 +43,7 @@ def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = (
     for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", untried)):
         for why in dict.fromkeys(reasons.values()):
             names = ", ".join(name for name in reasons if reasons[name] == why)
-            notes.append(f"{title}: {names} ({why.rstrip('.')}).")
+            notes.append(f"{title}: {names} ({as_clause(why)}).")
     return list(map(printable, notes))
 
 

@@ -53,6 +53,9 @@ LOG_DELAY_NS = 50 * NS_PER_MS
 MAX_RARE_COUNT = 3
 """A node that prints a template more often between the fault and the violation is probably retrying something."""
 
+MAX_TIMER_SPREAD = 1.2
+"""Lines come from a timer if their longest gap is less than this many times the shortest."""
+
 MIN_VARIANTS = 6
 """If so many templates differ in only one word, that word is a value, such as the name of a key."""
 
@@ -155,7 +158,8 @@ def quotes_of(run: StoredRun) -> list[Quotes]:
 
 def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> MergedLogs:
     """Return at most `limit` lines among the faults. Routine lines give way first, then those far from the failure."""
-    logs, windows = _logs_of(run), _windows_of(run)
+    logs = _logs_of(run)
+    windows = _windows_of(run)
     if not logs.lines:
         return MergedLogs([], 0)
     quoted_lines = [quote.line for quotes in quotes_of(run) for quote in quotes.ranked]
@@ -173,7 +177,8 @@ def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> Mer
 
     wanted = [index for index, template in enumerate(logs.templates) if with_routine or template not in logs.routine]
     rows = []
-    for index in sorted(sorted(wanted, key=dispensability)[:limit]):
+    kept = sorted(wanted, key=dispensability)[:limit]
+    for index in sorted(kept):
         line = logs.lines[index]
         if id(line) in quoted:
             kind = "quoted"
@@ -230,7 +235,8 @@ def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
         violation_ns = cause.miss.read.ended_ns
         blamed = cause.faults[0] if cause.faults else None
     fault = blamed or _likely_fault(run.recording, check, violation_ns)
-    start_ns, since = 0, "the start"
+    start_ns = 0
+    since = "the start"
     if fault:
         action = action_behind(fault, run.recording)  # A crash after an action may only bring out its damage.
         start_ns, fault_name = (action.time, action.name) if action else (fault.start_ns, fault.row.name)
@@ -240,8 +246,10 @@ def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
         return _Window(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
 
     # A write is often lost only when its fault ends. What follows the next fault belongs to that one.
-    if later := [other.start_ns for other in faults if blamed and other.start_ns > blamed.end_ns]:
-        return _Window(name, start_ns, later[0], None, f"between {since} and the next fault")
+    if blamed:
+        for later in faults:
+            if later.start_ns > blamed.end_ns:
+                return _Window(name, start_ns, later.start_ns, None, f"between {since} and the next fault")
     return _Window(name, start_ns, END_OF_TIME, None, f"since {since}")
 
 
@@ -339,12 +347,14 @@ def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
             times_by_node[line.node].append(line.time)
     calm_ns = phases.faults_start_ns or phases.end_ns // 2
     for times_ns in times_by_node.values():
-        if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:
+        if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:  # It repeated before any fault.
             return True
         # A timer may be too slow to show before the first fault.
         gaps_ns = [later - earlier for earlier, later in pairwise(times_ns)]
-        if len(gaps_ns) > 1 and max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1]) < 1.2 * min(gaps_ns):
-            return True
+        if len(gaps_ns) > 1:
+            longest_silence_ns = max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1])
+            if longest_silence_ns < MAX_TIMER_SPREAD * min(gaps_ns):
+                return True
     seconds = {line.time // NS_PER_S for line in lines}
     is_throughout = len(seconds) > max(MAX_RARE_COUNT, phases.end_ns / NS_PER_S / 2)
     return is_throughout and any(0 <= line.time < calm_ns for line in lines)
@@ -360,11 +370,13 @@ def _start_spans(recording: Recording) -> dict[str, list[Span]]:
         if isinstance(event, Started):
             spans[event.node].append((event.time, END_OF_TIME))
         elif spans[event.node]:
-            spans[event.node][-1] = spans[event.node][-1][0], event.time + LOG_DELAY_NS
+            started_ns, _ = spans[event.node][-1]
+            spans[event.node][-1] = (started_ns, event.time + LOG_DELAY_NS)
     return spans
 
 
 def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) -> Quotes | None:
+    """Return the most unusual lines of a window, or None if it has only routine lines and banners."""
     groups: defaultdict[tuple[str, _Template], list[LogLine]] = defaultdict(list)
     is_thinned = False
     for line, template in zip(logs.lines, logs.templates, strict=True):
@@ -375,22 +387,31 @@ def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) 
             is_ours = line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX))
             if not (template in logs.routine or is_banner or is_ours):
                 groups[line.node, template].append(line)
-    messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)} or groups
+    messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)}
+    if not messages:  # A stack trace is better than nothing.
+        messages = groups
 
     by_dullness: defaultdict[int, list[list[LogLine]]] = defaultdict(list)
     nodes_by_template: Counter[_Template] = Counter()
     for (_, template), lines in messages.items():
         is_known = logs.by_template[template][0].time < logs.first_fault_ns  # Such as what each election prints.
-        by_dullness[is_known + (len(lines) > MAX_RARE_COUNT) + nodes_by_template[template]].append(lines)
+        is_frequent = len(lines) > MAX_RARE_COUNT
+        # Each of these costs a point, and so does each node that has printed the same before.
+        dullness = int(is_known) + int(is_frequent) + nodes_by_template[template]
+        by_dullness[dullness].append(lines)
         nodes_by_template[template] += 1
 
     quotes: list[Quote] = []
+
+    def distance_to_quotes_ns(alike: list[LogLine]) -> int:
+        return min((abs(alike[0].time - quote.line.time) for quote in quotes), default=0)
+
     for _, equals in sorted(by_dullness.items()):
         # Begin next to the violation, or else next to the fault. Then spread out, so that no burst takes all rows.
         if window.violation_ns is not None:
             equals.reverse()
         while equals and len(quotes) < MAX_QUOTES:
-            lines = max(equals, key=lambda each: min((abs(each[0].time - one.line.time) for one in quotes), default=0))
+            lines = max(equals, key=distance_to_quotes_ns)
             equals.remove(lines)
             text = printable(_message_of(lines[0].text), MAX_QUOTE_CHARS)
             quotes.append(Quote(lines[0], text, len(lines), list(messages.values()).index(lines)))
@@ -403,7 +424,8 @@ def _message_of(text: str) -> str:
         fields = json.loads(text)
     except (ValueError, RecursionError):
         fields = None
-    if isinstance(fields, dict) and (key := next((key for key in ("msg", "message") if key in fields), None)):
+    if isinstance(fields, dict) and ("msg" in fields or "message" in fields):
+        key = "msg" if "msg" in fields else "message"
         others = (f"{name}={value}" for name, value in fields.items() if name not in (key, "time", "ts", "timestamp"))
         return " ".join([str(fields[key]), *others])
     stamp = TIMESTAMP.search(text)

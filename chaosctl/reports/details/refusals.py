@@ -11,6 +11,8 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.event_types.runner import ScenarioLearned
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.analysis.metrics.demand import demand_of
@@ -33,8 +35,10 @@ def refusals_note(recording: Recording) -> str:
     (first, first_count), *others = refused.most_common()
     counts = [f"{first} refused {first_count} of {offered[first]} operations"]
     counts += [f"{node} {count} of {offered[node]}" for node, count in others]
-    note = f"{'Some nodes' if others else 'One node'} could not serve: {', '.join(counts)}."
-    if moved_count := sum(bool(call.last.refused_by) for call in calls):
+    subject = "Some nodes" if others else "One node"
+    note = f"{subject} could not serve: {', '.join(counts)}."
+    moved_count = sum(1 for call in calls if call.last.refused_by)
+    if moved_count:
         note += f" Clients moved {count_text(moved_count, 'operation')} to another node."
     return printable(note)
 
@@ -47,10 +51,13 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     """
     if recording.info.load.client_kind != "failover":
         return
+    if events_of(recording, ScenarioLearned):
+        return  # The requests of a scenario have no table in the file.
     calls = _sent_calls(recording)
     sent = Counter(call.invoked.f for call in calls)
     # A read has moved on whatever its status was, so the key would not help it.
-    unmoved = (call for call in calls if call.last.status and not call.is_answered and call.error != CANNOT_SERVE)
+    unanswered = (call for call in calls if not call.is_answered)
+    unmoved = (call for call in unanswered if call.last.status and call.error != CANNOT_SERVE)
     failed = Counter((call.last.status, call.invoked.f) for call in unmoved)
     for (status, f), count in failed.most_common():
         if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):

@@ -38,7 +38,10 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
     """Return the reasons for the whole run and during faults, if the run has measured its availability."""
     if not run.metrics or "availability" not in run.metrics or run.recording.info.setup.is_counterexample:
         return {}
-    return {phase: reasons for phase in (ALL, FAULTS) if (reasons := unserved_reasons(run.recording, phase))}
+    by_phase: dict[PhaseName, list[UnservedReason]] = {
+        phase: unserved_reasons(run.recording, phase) for phase in (ALL, FAULTS)
+    }
+    return {phase: reasons for phase, reasons in by_phase.items() if reasons}
 
 
 def costly_default(run: StoredRun) -> str:
@@ -57,27 +60,24 @@ def unserved_tables(run: StoredRun) -> list[UnservedTable]:
     tables: list[UnservedTable] = []
     for phase, reasons in reasons_by_phase(run).items():
         rows = [(str(reason.operations), _share_text(reason.share), _in_full(reason)) for reason in reasons]
-        if not tables or {row[::2] for row in rows} != {row[::2] for row in tables[0].rows}:
-            share = _share_text(_share(reasons))
-            title = f"{_title(phase)}: {_count(reasons)}, or {share} of {whole}{' then' if phase == FAULTS else ''}"
-            tables.append(UnservedTable(title, rows))
+        if tables and _without_shares(rows) == _without_shares(tables[0].rows):
+            continue
+        count = sum(reason.operations for reason in reasons)
+        share = _share_text(sum(reason.share for reason in reasons))
+        amount = f"{count}, or {share} of {whole}"
+        title = f"Unserved during faults: {amount} then" if phase == FAULTS else f"Unserved: {amount}"
+        tables.append(UnservedTable(title, rows))
     return tables
 
 
-def _title(phase: PhaseName) -> str:
-    return "Unserved during faults" if phase == FAULTS else "Unserved"
-
-
-def _count(reasons: list[UnservedReason]) -> int:
-    return sum(reason.operations for reason in reasons)
-
-
-def _share(reasons: list[UnservedReason]) -> float:
-    return sum(reason.share for reason in reasons)
+def _without_shares(rows: list[tuple[str, str, str]]) -> set[tuple[str, str]]:
+    return {(count, reason) for count, _share, reason in rows}
 
 
 def _in_full(reason: UnservedReason) -> str:
-    return _predicate(reason) + (f": {_quote(reason)}" if reason.kind == "timer" and reason.option else "")
+    if reason.kind == "timer" and reason.option:
+        return f"{_predicate(reason)}: {_quote(reason)}"
+    return _predicate(reason)
 
 
 def _predicate(reason: UnservedReason) -> str:
@@ -90,8 +90,8 @@ def _predicate(reason: UnservedReason) -> str:
         "no-connection": "got no connection to a node",
         "connection-broken": "lost the connection before the answer",
         "not-sent": f"{were} not sent: {printable(reason.text, MAX_QUOTE_CHARS)}",
-        "refused": f"{were} refused with {'errors ' * reason.has_other_texts}{quote}",
-        "error": f"ended in {'errors' if reason.has_other_texts else 'the error'} {quote}",
+        "refused": f"{were} refused with errors {quote}" if reason.has_other_texts else f"{were} refused with {quote}",
+        "error": f"ended in errors {quote}" if reason.has_other_texts else f"ended in the error {quote}",
         "after-fault": "got an answer only after the fault had ended",
     }[reason.kind]
 
@@ -105,7 +105,9 @@ def _time(reason: UnservedReason) -> str:
     """Return "`retry`, 100 ms, a default", and before it how long the wait was, if that differs."""
     waited_s = reason.seconds or 0.0
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds
-    setting = f"`{printable(reason.option)}`, {_duration(value_s)}{', a default' * reason.is_default}"
+    setting = f"`{printable(reason.option)}`, {_duration(value_s)}"
+    if reason.is_default:
+        setting += ", a default"
     for factor, words in MULTIPLES.items():
         if isclose(waited_s, factor * value_s):
             return words + setting

@@ -92,7 +92,8 @@ def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
         "Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True
     )
 
-    timelines, charts = _timelines(document), list(_metric_charts(document))
+    timelines = _timelines(document)
+    charts = list(_metric_charts(document))
     parts: list[BarChart | LineChart | TitledTable | Timelines]
     if compare_text.has_faults(document):
         parts = [timelines, *charts, overview, details]
@@ -103,9 +104,11 @@ def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
 
 
 def _header(document: CompareDocument) -> Header:
-    """The answer is the heading, unless the exit code needs an explanation."""
-    headline, exit_code = compare_text.headline(document, UNICODE), document["exit_code"]
-    answer, notes = compare_answer.sentences(document), compare_text.column_notes(document)
+    """Return the top of the page. The answer is its heading, unless the exit code needs an explanation."""
+    headline = compare_text.headline(document, UNICODE)
+    exit_code = document["exit_code"]
+    answer = compare_answer.sentences(document)
+    notes = compare_text.column_notes(document)
     meanings = compare_text.label_meanings(document)
     if answer and exit_code == ExitCode.PASSED:
         has_failure = any(map(_has_failed, document["columns"]))  # An expected one must not look green.
@@ -135,7 +138,8 @@ def _row_texts(rows: Iterable[ComparisonRow]) -> list[tuple[str, ...]]:
 
 
 def _timelines(document: CompareDocument) -> Timelines:
-    columns, window_ns = document["columns"], to_ns(document["window_s"])
+    columns = document["columns"]
+    window_ns = to_ns(document["window_s"])
     anomaly_peaks: dict[str, float] = {}  # The same anomaly has the same scale in all variants.
     every_series = compare_text.all_series(document)
     for series in every_series:
@@ -170,7 +174,8 @@ def _spans(series: Series, window_ns: int, scale: Scale, highest: float) -> Iter
     """Join neighbouring windows with the same value."""
     end_ns = 0
     for value, windows in groupby(series["values"]):
-        start_ns, end_ns = end_ns, end_ns + window_ns * len(list(windows))
+        start_ns = end_ns
+        end_ns += window_ns * len(list(windows))
         if value is None or (value == 0 and series["kind"] != "availability"):
             continue
         amounts = {
@@ -247,7 +252,8 @@ def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[
 def _varied_number(columns: Sequence[ColumnSummary]) -> int | None:
     """Return the position in the labels of the number that has the most values, or None if none has three."""
     counts = {}
-    for position, parts in enumerate(zip(*(column["label"] for column in columns), strict=True)):
+    labels = [column["label"] for column in columns]
+    for position, parts in enumerate(zip(*labels, strict=True)):
         numbers = {compare_answer.number_of(part) for part in parts}
         if None not in numbers and len(numbers) > 2:
             counts[position] = len(numbers)
@@ -259,7 +265,8 @@ def _line_chart(
 ) -> LineChart:
     """Plot a metric over the part `axis` of the labels. Columns that agree in all other parts share a curve."""
     x_title, x_of = _x_axis([column["label"][axis] for column in columns])
-    unit, ticks = metric["unit"], _round_values(metric)
+    unit = metric["unit"]
+    ticks = _round_values(metric)
 
     def y_of(value: float) -> float:
         return chart_y((value - ticks[0]) / (ticks[-1] - ticks[0]))
@@ -267,7 +274,8 @@ def _line_chart(
     points_by_label: dict[str, list[CurvePoint]] = {}
     for column, value in zip(columns, metric["values"], strict=True):
         label = column["label"]
-        points = points_by_label.setdefault(label_text(label[:axis] + label[axis + 1 :]) or column["experiment"], [])
+        other_parts = label[:axis] + label[axis + 1 :]
+        points = points_by_label.setdefault(label_text(other_parts) or column["experiment"], [])
         if value:
             marks = []
             if value["at_least"]:
@@ -282,7 +290,8 @@ def _line_chart(
 
     curves = [Curve.through(points, printable(label)) for label, points in points_by_label.items()]
     x_ticks = [(x, printable(text.strip('"'))) for text, x in x_of.items()]
-    return LineChart(title, curves, x_title, x_ticks, [(y_of(tick), format_metric(tick, unit)) for tick in ticks], note)
+    y_ticks = [(y_of(tick), format_metric(tick, unit)) for tick in ticks]
+    return LineChart(title, curves, x_title, x_ticks, y_ticks, note)
 
 
 def _x_axis(parts: Sequence[LabelPart]) -> tuple[str, dict[str, float]]:

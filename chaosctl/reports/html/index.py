@@ -83,7 +83,7 @@ class IndexEntry:
 
     @property
     def is_expected(self) -> bool:
-        return self.tone in TONES[2:]
+        return self.tone in ("expected", "pass")
 
 
 GetPage = Callable[[Path, Sequence[Path], Callable[[], str]], Path | None]
@@ -140,7 +140,8 @@ def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
             runs = runs_of(experiment)
             searches = [run for run in runs if search_result_file(run)]
             plain = [run for run in runs if run not in searches]
-            current = {*newest_of_each_origin(plain), *filter(is_unexpected, set(plain).intersection(last_runs))}
+            of_last_command = set(plain).intersection(last_runs)
+            current = {*newest_of_each_origin(plain), *filter(is_unexpected, of_last_command)}
             for position, run in enumerate(plain):
                 if run in current:
                     yield partial(_run_entry, earlier=plain[:position]), run
@@ -192,7 +193,14 @@ def _run_entry(folder: Path, get_page: GetPage, earlier: Sequence[Path]) -> Inde
 def _of_same_file(runs: Sequence[Path], newest: Path) -> list[Path]:
     """Leave out the runs that are known to come from another file than the newest."""
     own = read_origin(newest)
-    return [run for run in runs if not (own and (origin := read_origin(run)) and origin.file != own.file)]
+    if not own:
+        return list(runs)
+    kept = []
+    for run in runs:
+        origin = read_origin(run)
+        if not origin or origin.file == own.file:
+            kept.append(run)
+    return kept
 
 
 def _with_baseline(entry: IndexEntry, baseline: BaselineComparison | None) -> IndexEntry:
@@ -206,7 +214,8 @@ def _with_baseline(entry: IndexEntry, baseline: BaselineComparison | None) -> In
 
 
 def _search_result_entry(folder: Path, get_page: GetPage) -> IndexEntry:
-    source, result = search_result_file(folder), read_search_result(folder)
+    source = search_result_file(folder)
+    result = read_search_result(folder)
     assert source is not None, "`_sources` has seen it"
     assert result is not None, "`_sources` has seen its file"
     file = get_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
@@ -241,8 +250,10 @@ def _compare_entry(file: Path, get_page: GetPage) -> IndexEntry:
     html = get_page(file.with_suffix(".html"), [file], lambda: compare_page(document, {}))
     headline = compare_text.headline(document, UNICODE)
     tone = page.tone_of(headline.verdict, document["exit_code"])
-    answer, notes = compare_answer.sentences(document), list(compare_text.column_notes(document))
-    reason = next(iter(notes + answer if document["exit_code"] else answer + notes), "")
+    answer = compare_answer.sentences(document)
+    notes = list(compare_text.column_notes(document))
+    sentences = [*notes, *answer] if document["exit_code"] else [*answer, *notes]
+    reason = sentences[0] if sentences else ""
     tested = f"compare; {trends.start_text(file.parent)}"
     return IndexEntry(headline, tone, reason, tested, html, trends.of_comparison(document))
 

@@ -176,7 +176,8 @@ def _calls_until_contradiction(recording: Recording, contradiction: Counterexamp
 def _select_calls(calls: list[Call], contradiction: Counterexample) -> list[Call]:
     """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
     involved = [call for call in calls if call.invoked.index in {*contradiction.involved, contradiction.stuck}]
-    selected = {call.invoked.index for call in (*involved[-MAX_OPERATIONS // 2 :], *calls[-MAX_OPERATIONS // 2 :])}
+    half = MAX_OPERATIONS // 2
+    selected = {call.invoked.index for call in involved[-half:] + calls[-half:]}
     return [call for call in calls if call.invoked.index in selected]
 
 

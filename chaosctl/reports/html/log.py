@@ -138,9 +138,9 @@ def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
     upcoming = deque(sorted(set(times_ns)) or [0])
     half = MAX_RECORDS // (2 * len(upcoming))
     excerpts = [_Excerpt(None, [])]
-    recent: deque[Row] = deque()
+    recent: deque[Row] = deque()  # These are kept if one of the times follows soon enough.
     gap_ns: tuple[int, int] | None = None
-    wanted = 0
+    wanted = 0  # How many more records to keep after the time that was passed last.
     for record in rows_in_order(recording):
         recent.append(record)
         while upcoming and upcoming[0] <= record.time:
@@ -151,7 +151,8 @@ def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
                 excerpts.append(_Excerpt(gap_ns, []))
             excerpts[-1].records.extend(recent)
             recent.clear()
-            gap_ns, wanted = None, wanted - 1
+            gap_ns = None
+            wanted -= 1
         elif len(recent) > half:
             dropped_ns = recent.popleft().time
             gap_start_ns = gap_ns[0] if gap_ns else dropped_ns
@@ -180,7 +181,8 @@ class _Steps:
 
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
-        self._calls, self._clients = _calls_by_row(recording), _clients(recording)
+        self._calls = _calls_by_row(recording)
+        self._clients = _clients(recording)
         self._notes = Notes(recording, Excerpt(-END_OF_TIME, END_OF_TIME, [], entries=entries))
 
         messages = []
@@ -224,7 +226,8 @@ class _Steps:
     def _of_operation(self, row: Operation) -> Step:
         call = self._calls[row.index]
         index, node = call.invoked.index, call.node
-        request, reply = self._requests.get(index), self._replies.get(index)
+        request = self._requests.get(index)
+        reply = self._replies.get(index)
         if reply and (reply.delivered_ns or 0) > call.ended_ns:
             reply = None  # The client had given up.
         if reply and reply.row.process in call.last.refused_by:

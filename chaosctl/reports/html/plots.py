@@ -86,10 +86,11 @@ def fault_bands(phases: Phases, scale: Scale, fault_timeline: FaultTimeline | No
     """Return a band for each occurrence of a fault within the scale."""
     visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
     bands = {fault.row.occurrence: _band(fault, scale) for fault in islice(visible, MAX_BANDS)}
-    for entry in fault_timeline.shown if fault_timeline else ():
+    entries = fault_timeline.shown if fault_timeline else []
+    for entry in entries:
         for position, fault in enumerate(entry.faults):
             if band := bands.get(fault.row.occurrence):
-                step = "" if position else f"{entry.number} {entry.row.fault}"
+                step = f"{entry.number} {entry.row.fault}" if position == 0 else ""
                 bands[fault.row.occurrence] = replace(band, is_blamed=entry.is_blamed, step=step)
     return list(bands.values())
 
@@ -165,11 +166,10 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
         by_result[result].append(PlotPoint(scale.x(call.due_ns), y, call))
     by_result["lost"] = list(_lost_points(run, scale, axis))
 
-    groups = [
-        PointGroup(result, RESULT_LABELS.get(result, result), len(points), _thin_out(points))
-        for result in RESULTS
-        if (points := by_result[result])
-    ]
+    groups = []
+    for result in RESULTS:
+        if points := by_result[result]:
+            groups.append(PointGroup(result, RESULT_LABELS.get(result, result), len(points), _thin_out(points)))
 
     ticks = list(axis.ticks())
     if by_result["not-sent"]:

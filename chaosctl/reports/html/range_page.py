@@ -40,23 +40,25 @@ CHART_NOTE = f"{SPREAD_NOTE} All seeds pass in the green area, and a red line is
 
 def range_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
     """Return the page. `runs` has the worst run of each value, by column number."""
-    headline, exit_code = compare_text.headline(document, UNICODE), document["exit_code"]
-    answer, meanings = range_answer.sentences(document), compare_text.label_meanings(document)
+    headline = compare_text.headline(document, UNICODE)
+    exit_code = document["exit_code"]
+    answer = range_answer.sentences(document)
+    meanings = compare_text.label_meanings(document)
     answer += compare_text.column_notes(document)
     header = Header(headline, exit_code, answer, remarks=meanings)
     if exit_code == ExitCode.PASSED:
         header = Header(Headline("pass", "", answer[0]), exit_code, answer[1:], str(headline), meanings)
 
     heads, *texts = range_text.table_rows(document)
-    links = [
-        runs.get(value["column"], "-") if value["column"] is not None else "-" for value in document["range"]["values"]
-    ]
-    rows: list[list[str | RunLink]] = [[*row, link] for row, link in zip(texts, links, strict=True)]
+    rows: list[list[str | RunLink]] = []
+    for cells, value in zip(texts, document["range"]["values"], strict=True):
+        link = None if value["column"] is None else runs.get(value["column"])
+        rows.append([*cells, link or "-"])
     note = f"{range_text.table_legend(document)} {WORST_RUN_NOTE}"
 
-    parts: list[BarChart | LineChart | TitledTable | Timelines] = [
-        _chart(plot, document, "" if number else CHART_NOTE) for number, plot in enumerate(range_text.plots(document))
-    ]
+    parts: list[BarChart | LineChart | TitledTable | Timelines] = []
+    for number, plot in enumerate(range_text.plots(document)):
+        parts.append(_chart(plot, document, CHART_NOTE if number == 0 else ""))
     parts.append(TitledTable("Values", [*heads, "worst run"], rows, note, kind="numbers"))
     return render_search_page("comparison", header, parts)
 
@@ -81,9 +83,9 @@ def _chart(plot: Plot, document: CompareDocument, note: str) -> LineChart:
         plot.title,
         [Curve.through(points, plot.name)],
         x_title,
-        [(round(FIRST_X + place, 1), label) for place, label in x_ticks],
-        [(y_of(tick), format_bound(tick, plot.unit)) for tick in ticks],
-        note,
+        x_ticks=[(round(FIRST_X + place, 1), label) for place, label in x_ticks],
+        y_ticks=[(y_of(tick), format_bound(tick, plot.unit)) for tick in ticks],
+        note=note,
         passing_x=[(x_of[low], x_of[high]) for low, high in document["range"]["holds"]],
         thresholds_y=[y_of(bound) for bound in plot.bounds],
     )
@@ -94,7 +96,9 @@ def _y_axis(plot: Plot) -> tuple[Axis, list[float]]:
     low, high = plot.axis
     if plot.axis.is_logarithmic:
         powers = range(math.floor(math.log10(low)), math.ceil(math.log10(high)) + 1)
-        ticks = [size * 10.0**power for power in powers for size in (1, 2, 5) if low <= size * 10.0**power <= high]
-        return plot.axis, ticks[:: math.ceil(len(ticks) / MAX_LOG_TICKS)]
+        round_numbers = [size * 10.0**power for power in powers for size in (1, 2, 5)]
+        ticks = [number for number in round_numbers if low <= number <= high]
+        stride = math.ceil(len(ticks) / MAX_LOG_TICKS)
+        return plot.axis, ticks[::stride]
     ticks = round_ticks(min(0, low), high or 1)  # With 0, a small difference looks small.
     return Axis(ticks[0], ticks[-1]), ticks

@@ -29,6 +29,9 @@ SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the
 PLOT_HEIGHT = 200
 """SVG units between the lowest and the highest tick of a `LineChart`."""
 
+MAX_Y_STEPS = 5
+"""`round_ticks` divides a range into about this many steps."""
+
 FIRST_X, LAST_X = 140, 930
 """Where a curve has its lowest and its highest number."""
 
@@ -197,6 +200,6 @@ def chart_y(position: float) -> float:
 
 def round_ticks(low: float, high: float) -> list[float]:
     """Return about five round numbers at equal distances that span a range."""
-    power = 10.0 ** math.floor(math.log10((high - low) / 5))
-    step = next(size * power for size in (1, 2, 5, 10, 20) if 5 * size * power >= high - low)
+    power = 10.0 ** math.floor(math.log10((high - low) / MAX_Y_STEPS))
+    step = next(size * power for size in (1, 2, 5, 10, 20) if MAX_Y_STEPS * size * power >= high - low)
     return [number * step for number in range(math.floor(low / step), math.ceil(high / step) + 1)]

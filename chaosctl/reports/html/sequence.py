@@ -72,7 +72,10 @@ def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[C
 def figure_of_request(flow: RequestFlow) -> Figure | None:
     """Return the diagram of one request to an application, or None if it has no messages."""
     diagram = diagram_of_request(flow)
-    return Figure(_as_json(diagram, list(_rows_with_folds(diagram, None)), None)) if diagram.lifelines else None
+    if not diagram.lifelines:
+        return None
+    rows = list(_rows_with_folds(diagram, run=None))
+    return Figure(_as_json(diagram, rows, recording=None))
 
 
 def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) -> Json:
@@ -141,7 +144,8 @@ def _row(row: DiagramRow, diagram: Diagram) -> Json:
         "transaction": transaction_of(step.transaction),
     }
     if isinstance(step, Arrow):
-        kind, on = "arrow", step.receivers
+        kind = "arrow"
+        on = step.receivers
         classes = {"answer": step.is_answer, "marked": step.is_marked, "lost": step.is_lost_to_all}
         optional["senders"] = [position[name] for name in step.senders]
         optional["lost"] = sorted(position[name] for name in step.lost)

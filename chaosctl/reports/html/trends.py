@@ -54,7 +54,7 @@ class TrendSample(NamedTuple):
         text = with_bounds(
             format_rounded(self.value, unit), self.value, self.upper_bound, is_lower_bound=self.is_lower_bound
         )
-        return f"{text}{' (disturbed)' if self.is_disturbed else ''}"
+        return f"{text} (disturbed)" if self.is_disturbed else text
 
 
 @dataclass(frozen=True)
@@ -68,17 +68,21 @@ class Trend:
     def points(self) -> Iterator[tuple[float, float, TrendSample]]:
         """Yield the x and y of each sample. One without a value is at half height."""
         values = [sample.value for sample in self.samples if sample.value is not None]
-        low, high = min([0, *values]), max([1 if self.unit == "share" else 0, *values])
+        low = min([0, *values])
+        high = max([0, *values])
+        if self.unit == "share":
+            high = max(1, high)
         for position, sample in enumerate(self.samples):
             across = position / (len(self.samples) - 1) if len(self.samples) > 1 else 1
             up = 0.5 if sample.value is None else (sample.value - low) / (high - low or 1)
-            x, y = MARGIN + across * (WIDTH - 2 * MARGIN), HEIGHT - MARGIN - up * (HEIGHT - 2 * MARGIN)
+            x = MARGIN + across * (WIDTH - 2 * MARGIN)
+            y = HEIGHT - MARGIN - up * (HEIGHT - 2 * MARGIN)
             yield round(x, 1), round(y, 1), sample
 
 
 def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
     """Return the trends of an experiment, given its newest run and the folders of the others."""
-    runs = [(folder, *_results_or_nothing(folder)) for folder in earlier[1 - MAX_RUNS :]]
+    runs = [(folder, *_results_or_nothing(folder)) for folder in earlier[-(MAX_RUNS - 1) :]]
     runs.append((newest.folder, newest.verdict, newest.metrics))
     summary = summary_of(newest)
     plots = [
@@ -91,7 +95,9 @@ def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
 def of_sweep(document: SweepDocument) -> list[Trend]:
     """Return how the metrics of a sweep spread over its seeds."""
     trends = []
-    for name in (each for each in PLOTTED if f"{each}/all" in document["metrics"]):
+    for name in PLOTTED:
+        if f"{name}/all" not in document["metrics"]:
+            continue
         spread = document["metrics"][f"{name}/all"]
         lower, upper = spread.get("at_least", ()), spread.get("upper_bounds", {})
         samples = {
@@ -108,19 +114,23 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
     """Return the medians of a comparison's variants."""
     rows = {row["metric"]: row for row in document["metrics"] if row["phase"] == "all" and not row["slice"]}
     trends = []
-    for name in (each for each in PLOTTED if each in rows):
+    for name in PLOTTED:
+        if name not in rows:
+            continue
         samples = []
         for column, value in zip(document["columns"], rows[name]["values"], strict=True):
             label = printable(label_text(column["label"]))
-            median, is_lower_bound = (value["median"], value["at_least"]) if value else (None, False)
-            upper_bound = value["upper_bound"] if value else 0
             is_disturbed = bool(column["disturbed"]) and depends_on_time(name)
-            samples.append(
-                TrendSample(label, median, is_lower_bound, is_disturbed, column["exit_code"] != 0, upper_bound)
-            )
+            sample = TrendSample(label, is_disturbed=is_disturbed, is_unexpected=column["exit_code"] != 0)
+            if value:
+                sample = sample._replace(
+                    value=value["median"], is_lower_bound=value["at_least"], upper_bound=value["upper_bound"]
+                )
+            samples.append(sample)
         word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
         worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
-        scope = scope_label(name, is_closed_loop=document["columns"][samples.index(worst)]["is_closed_loop"])
+        worst_column = document["columns"][samples.index(worst)]
+        scope = scope_label(name, is_closed_loop=worst_column["is_closed_loop"])
         row = SummaryRow(name, worst.text(rows[name]["unit"]), f"{scope}; {word} median: {worst.label}")
         trends.append(Trend(row, rows[name]["unit"], samples))
     return trends
@@ -140,9 +150,12 @@ def _results_or_nothing(folder: Path) -> tuple[VerdictDocument | None, RunMetric
 
 def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> TrendSample:
     phase = "faults" if name == "availability" else "all"  # As in its row.
-    measured = metrics.find(name, phase=phase) or metrics.find(name) if metrics else None
+    measured = None
+    if metrics:
+        measured = metrics.find(name, phase=phase) or metrics.find(name)
     is_unexpected = verdict is None or not verdict.as_expected
-    label = f"{printable(folder.name)}, {verdict.verdict if verdict else 'no verdict'}"
+    result = verdict.verdict if verdict else "no verdict"
+    label = f"{printable(folder.name)}, {result}"
     if measured is None or measured.value is None or not math.isfinite(measured.value):
         return TrendSample(label, is_unexpected=is_unexpected)
     is_disturbed = verdict is not None and bool(verdict.disturbance) and depends_on_time(name)

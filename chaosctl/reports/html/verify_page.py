@@ -15,11 +15,13 @@ from chaosctl.support.text import printable
 
 def verify_page(document: VerifyDocument, folder: Path) -> str:
     """Return the page of the search in `folder`, and write those of its failed runs that are still beside it."""
-    swarm = document["swarm"]
+    lines = list(verify_text.summary(document))
+    if swarm := document["swarm"]:
+        lines.append(verify_text.swarm_line(swarm))
     header = Header(
         headline=verify_text.headline(document, UNICODE),
         exit_code=document["exit_code"],
-        lines=[*verify_text.summary(document), *([verify_text.swarm_line(swarm)] if swarm else [])],
+        lines=lines,
         tested=verify_text.tested_line(document),
     )
     return render_search_page("verify", header, [*_tables(document, folder)])

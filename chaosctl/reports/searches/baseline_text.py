@@ -216,8 +216,9 @@ def _regression_sentence(change: BaselineChange) -> str:
 
 
 def _before_and_now(change: BaselineChange) -> tuple[str, str]:
-    pairs = zip((change.before, change.now), change.upper_bounds, strict=True)
-    before, now = (with_bounds(format_compared(value, change.unit), value or 0, bound) for value, bound in pairs)
+    bound_before, bound_now = change.upper_bounds
+    before = with_bounds(format_compared(change.before, change.unit), change.before or 0, bound_before)
+    now = with_bounds(format_compared(change.now, change.unit), change.now or 0, bound_now)
     return before, now
 
 

@@ -10,7 +10,6 @@
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import combinations
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX
@@ -30,6 +29,7 @@ from chaosctl.reports.searches import CLIENT_METRICS, range_answer
 from chaosctl.reports.wording.formatting import (
     OF_CLIENT_TIME,
     PHASE_LABELS,
+    PRINTED_UNITS,
     SLICE_LABELS,
     format_median,
     join_nonempty,
@@ -99,14 +99,16 @@ class Contrast(NamedTuple):
     @classmethod
     def of(cls, difference: Difference, document: CompareDocument) -> "Contrast":
         metric = document["metrics"][difference["metric"]]
-        higher, lower = document["columns"][difference["higher"]], document["columns"][difference["lower"]]
+        higher = document["columns"][difference["higher"]]
+        lower = document["columns"][difference["lower"]]
         high, low = metric["values"][difference["higher"]], metric["values"][difference["lower"]]
         assert high, "a difference needs two values"
         assert low, "a difference needs two values"
         parts = list(zip(higher["label"], lower["label"], strict=True))
-        names = next((pair for pair in parts if pair[0] != pair[1]), parts[0])
+        differing = [(ours, theirs) for ours, theirs in parts if ours != theirs]
+        higher_name, lower_name = differing[0] if differing else parts[0]
         setting = [ours for ours, theirs in parts if ours == theirs]
-        return cls(metric, ComparedVariant(names[0], higher, high), ComparedVariant(names[1], lower, low), setting)
+        return cls(metric, ComparedVariant(higher_name, higher, high), ComparedVariant(lower_name, lower, low), setting)
 
     def sides_from(self, name: LabelPart) -> tuple[ComparedVariant, ComparedVariant]:
         """Return both sides, first the one with this name."""
@@ -130,7 +132,8 @@ def sentences(document: CompareDocument) -> list[str]:
         return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:
         return []
-    contrasts, named = main_contrasts(document), document["named_metrics"]
+    contrasts = main_contrasts(document)
+    named = document["named_metrics"]
     too_few = _too_few_seeds(document)
     narrator = _Narrator(document["seeds"])
     lines: list[str] = []
@@ -141,7 +144,8 @@ def sentences(document: CompareDocument) -> list[str]:
         else:
             lines += narrator.tell(largest, _counterpart(largest, document) if len(named) == 1 else None)
     if contrasts and contrasts[0].metric_name not in named:
-        first, second = contrasts[0], _counterpart(contrasts[0], document)
+        first = contrasts[0]
+        second = _counterpart(contrasts[0], document)
         if second and second.metric_name == "lost-writes":  # Lost data matters more than what it has bought.
             first, second = second, first
         lines += narrator.tell(first, second)
@@ -181,7 +185,11 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
         by_topic.setdefault(topic, []).append(contrast)
 
     chosen = []
-    for largest, *others in filter(None, list(by_topic.values())[: len(named) + MAX_METRICS]):
+    main_topics = list(by_topic.values())[: len(named) + MAX_METRICS]
+    for of_topic in main_topics:
+        if not of_topic:  # A named metric may have no difference.
+            continue
+        largest, *others = of_topic
         swapped = (largest.lower.name, largest.higher.name)
         opposites = [other for other in others if (other.higher.name, other.lower.name) == swapped]
         chosen += [largest, *opposites[:1]]
@@ -302,9 +310,10 @@ class _Narrator:
             return f"{what} was {value} for {first}, and {other_value} for {second}"
 
         wording, short_wording = _wordings(name, one)
-        if _wordings(name, other)[0] != wording or second_comma:  # After a clause, the verb must come again.
-            short_wording = _wordings(name, other)[0]
-        elif other.value["max"] == 0 and other_value in ("0", "0 %"):
+        other_wording, _ = _wordings(name, other)
+        if other_wording != wording or second_comma:  # After a clause, the verb must come again.
+            short_wording = other_wording
+        elif self._is_none(other.value, metric):
             other_value = "none"
         elif 0 < 2 * other.value["median"] < one.value["median"]:
             other_value = f"only {other_value}"
@@ -316,9 +325,15 @@ class _Narrator:
 
     def _value_text(self, side: ComparedVariant, metric: ComparedMetric) -> str:
         value = side.value
-        unit = "" if metric["metric"] == "throughput" else metric["unit"]  # Its wording has the unit.
         coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
-        return format_median(value, unit, at_least="at least") + coverage
+        return format_median(value, _unit_after_value(metric), at_least="at least") + coverage
+
+    def _is_none(self, value: ColumnValue, metric: ComparedMetric) -> bool:
+        """Return whether "none" can stand for a value: a count or a share that is exactly 0 in all seeds."""
+        if _unit_after_value(metric) in PRINTED_UNITS or value["seeds"] < self._seeds:
+            return False
+        is_exact = not value["at_least"] and not value["upper_bound"]
+        return is_exact and value["median"] == value["max"] == 0
 
     def _name(self, side: ComparedVariant) -> tuple[str, str]:
         """Return the name of a variant, the first time with its failure, and the comma that ends that clause."""
@@ -328,6 +343,10 @@ class _Narrator:
         if is_new and "fail" in side.column["verdicts"]:
             return f"{name}, which {_failure_text(side.column)}", ","
         return name, ""
+
+
+def _unit_after_value(metric: ComparedMetric) -> str:
+    return "" if metric["metric"] == "throughput" else metric["unit"]  # The wording of throughput has its unit.
 
 
 def _wordings(metric: str, side: ComparedVariant) -> tuple[str, str]:
@@ -362,12 +381,14 @@ def _label_text(label: Sequence[LabelPart]) -> str:
 
 def _failure_text(column: ColumnSummary) -> str:
     """Return "failed the linearizable check", and in how many seeds unless in all."""
-    failed, seeds = column["verdicts"]["fail"], sum(column["verdicts"].values())
+    failed = column["verdicts"]["fail"]
+    seeds = sum(column["verdicts"].values())
     always = [name for name, count in column["violated"].items() if count == failed]
     checks = [name for name in always if name not in METRICS]
     names, noun = (checks, "check") if checks else (always, "threshold")
     what = f"the {_listed(names)} {plural(len(names), noun)}" if names else ""
-    return join_nonempty(" ", "failed", what, f"in {failed} of {seeds} seeds" if failed < seeds else "")
+    how_often = f"in {failed} of {seeds} seeds" if failed < seeds else ""
+    return join_nonempty(" ", "failed", what, how_often)
 
 
 def _listed(names: Sequence[str]) -> str:
@@ -379,11 +400,14 @@ def _listed(names: Sequence[str]) -> str:
 
 def _without_difference(name: str, document: CompareDocument, *, has_enough_seeds: bool) -> Iterator[str]:
     """Say why a metric that the user named shows no difference."""
-    rows = [list(filter(None, metric["values"])) for metric in document["metrics"] if metric["metric"] == name]
-    pairs = [pair for row in rows for pair in combinations(row, 2)]
-    if not pairs:
+    compared: list[ColumnValue] = []
+    for metric in document["metrics"]:
+        values = [value for value in metric["values"] if value]
+        if metric["metric"] == name and len(values) > 1:
+            compared += values
+    if not compared:
         yield f"{name} was not compared: fewer than two variants measured it."
-    elif any(value["at_least"] for pair in pairs for value in pair):
+    elif any(value["at_least"] for value in compared):
         yield f"No difference in {name} is proven: some of its medians are only lower bounds."
     elif has_enough_seeds:
         yield f"The medians of {name} do not clearly differ. {WHY_UNCLEAR}"

@@ -119,7 +119,8 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
     lines.append("")
-    for paragraph in (legend(document, table, DETAILS_LEGEND if details else DETAILS_HINT), *column_notes(document)):
+    about_details = DETAILS_LEGEND if details else DETAILS_HINT
+    for paragraph in (legend(document, table, about_details), *column_notes(document)):
         lines += wrapper.wrap(paragraph)
     return "\n".join(line.rstrip() for line in lines)
 
@@ -184,7 +185,7 @@ def all_series(document: CompareDocument) -> list[Series]:
 
 
 def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[str]:
-    """The answer comes first, unless the exit code needs an explanation."""
+    """Return the first lines. The answer comes before the verdict, unless the exit code needs an explanation."""
     return [*answer, verdict] if document["exit_code"] == ExitCode.PASSED else [verdict, *answer]
 
 
@@ -262,7 +263,10 @@ def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) 
 
 
 def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
-    """Yield a metric's total in its main phase. Availability also has each side and region, the median each region."""
+    """Yield a metric's total in its main phase.
+
+    Availability also gets a slice for each side and region, and the median latency one for each region.
+    """
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_fault_phase = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
     phase = "faults" if has_fault_phase and metric in METRICS_DURING_FAULTS else "all"
@@ -349,7 +353,8 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
         return NOT_MEASURED
-    is_lower_bound, lacks_seeds = value["at_least"], value["seeds"] < seeds
+    is_lower_bound = value["at_least"]
+    lacks_seeds = value["seeds"] < seeds
     suffix = f" [{value['seeds']}]" if lacks_seeds else ""
     change = ""
     if details and "difference" in value:
@@ -360,7 +365,8 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
 def spread_text(value: ColumnValue, unit: str) -> str:
     """Return a median with the range of its seeds."""
     low, high = format_compared(value["min"], unit), format_compared(value["max"], unit)
-    return format_median(value, unit) + ("" if low == high else f" ({low} to {high})")
+    median = format_median(value, unit)
+    return median if low == high else f"{median} ({low} to {high})"
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:

@@ -51,9 +51,12 @@ def threshold_name(threshold: ComparedThreshold) -> str:
 
 
 class _Answer:
+    """Words the result of a range search. Each public method gives one part of the answer."""
+
     def __init__(self, document: CompareDocument) -> None:
         self._columns, self._seeds = document["columns"], document["seeds"]
-        self._values, self._thresholds = document["range"]["values"], document["range"]["thresholds"]
+        self._values = document["range"]["values"]
+        self._thresholds = document["range"]["thresholds"]
         self._name = self._columns[0]["label"][0]["key"]
         self._holding = _runs(self._values, _holds)
 
@@ -64,7 +67,8 @@ class _Answer:
             return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
         if self._holding:
             ends = (("below", self._values[0]), ("above", self._values[-1]))
-            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in ends if _holds(end) and end["number"])
+            open_ends = [(side, end) for side, end in ends if _holds(end) and end["number"] != 0]
+            beyond = " or ".join(f"{side} {value_text(end)}" for side, end in open_ends)
             untried = f" (nothing {beyond} was tried)" if beyond else ""
             return f"All {goals} hold for {self._name} {self._where(_holds)}{untried}."
         if any(value["outcome"] in ("unknown", "error") for value in self._values):
@@ -81,7 +85,7 @@ class _Answer:
         for check, counts in self._failed_checks().items():
             failures.append((f"The check {check} fails", counts))
         failures = [(what, counts) for what, counts in failures if any(counts)]
-        failures.sort(key=lambda failure: [not count for count in failure[1]])
+        failures.sort(key=_lowest_failure_first)
         return [f"{what} {self._where_and_how_often(counts)}." for what, counts in failures]
 
     def undecided(self) -> Iterator[str]:
@@ -138,7 +142,8 @@ class _Answer:
     def _failed_checks(self) -> dict[str, list[int]]:
         """Return for each check in how many seeds of each column it has failed."""
         metrics = {threshold["metric"] for threshold in self._thresholds}
-        checks = [name for column in self._columns for name in column["violated"] if name not in metrics]
+        violated = [name for column in self._columns for name in column["violated"]]
+        checks = [name for name in violated if name not in metrics]
         return {check: [column["violated"].get(check, 0) for column in self._columns] for check in checks}
 
     def _where_and_how_often(self, counts: Sequence[int]) -> str:
@@ -150,25 +155,27 @@ class _Answer:
         def is_in_most(value: TriedValue) -> bool:
             return 2 * count_at(value) > self._seeds
 
-        anywhere, fewest = self._where(lambda value: count_at(value) > 0), min(filter(None, counts))
+        anywhere = self._where(lambda value: count_at(value) > 0)
+        fewest = min(filter(None, counts))
         if fewest == self._seeds:
             return f"{anywhere}, in every seed"
         if 2 * fewest > self._seeds:
             return f"{anywhere}, in most seeds"
         if any(map(is_in_most, self._values)):
             return f"in some seeds {anywhere}, and in most {self._where(is_in_most)}"
-        return f"{anywhere}, in {'up to ' * (fewest < max(counts))}{max(counts)} of {self._seeds} seeds"
+        up_to = "up to " if fewest < max(counts) else ""
+        return f"{anywhere}, in {up_to}{max(counts)} of {self._seeds} seeds"
 
     def _chance_gaps(self) -> list[TriedValue]:
         """Return the values that separate two ranges that hold, if some seeds pass at each of them."""
         gaps = []
         for lower, higher in pairwise(self._holding):
             gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
-            if all(map(self._passes, gap)):
+            if all(self._pass_count(value) > 0 for value in gap):
                 gaps += gap
         return gaps
 
-    def _passes(self, value: TriedValue) -> int:
+    def _pass_count(self, value: TriedValue) -> int:
         return 0 if value["column"] is None else self._columns[value["column"]]["verdicts"].get("pass", 0)
 
     def _why(self, value: TriedValue) -> str:
@@ -183,12 +190,18 @@ class _Answer:
         return join_names([_span(run) for run in _runs(self._values, is_meant)])
 
 
+def _lowest_failure_first(failure: tuple[str, Sequence[int]]) -> list[bool]:
+    """Return a sort key: whether each column is free of this failure. False sorts first."""
+    _what, counts = failure
+    return [count == 0 for count in counts]
+
+
 def _holds(value: TriedValue) -> bool:
     return value["outcome"] == "pass"
 
 
 def _runs(values: Sequence[TriedValue], is_meant: Callable[[TriedValue], bool]) -> list[list[TriedValue]]:
-    """Return each unbroken row of such values."""
+    """Return each series of consecutive values for which `is_meant` is true."""
     return [list(run) for is_run, run in groupby(values, is_meant) if is_run]
 
 

@@ -31,6 +31,11 @@ USUAL_METRICS = ("availability", "latency-p95")
 PLOT_ROWS = 7
 MAX_PLOT_COLUMNS = 72
 
+SPARE_COLUMNS = 8
+"""Room beside a plot for its axis, and for the last label below it."""
+
+MIN_LABEL_GAP_CHARS = 3
+
 PLOT_SIGNS = {
     "median": ("●", "o"),
     "at least": ("▲", "^"),
@@ -59,7 +64,9 @@ class Plot(NamedTuple):
     @property
     def axis(self) -> Axis:
         """From the lowest seed to the highest. It includes the threshold, which is what a reader compares with."""
-        numbers = [*self.bounds, *(end for _, value in self.points for end in (value["min"], value["max"]))]
+        numbers = list(self.bounds)
+        for _, value in self.points:
+            numbers += [value["min"], value["max"]]
         return Axis(min(numbers), max(numbers))
 
     @property
@@ -141,12 +148,22 @@ def axis_title(name: str, axis: Axis) -> str:
 
 def spaced_ticks(document: CompareDocument, length: float, char_width: float) -> list[tuple[float, str]]:
     """Return the place and label of as many values as fit on an axis: first its ends, then those of the answer."""
-    tried, (_, axis) = document["range"]["values"], setting_axis(document)
+    tried = document["range"]["values"]
+    _, axis = setting_axis(document)
     borders = [each for each in tried if any(each["text"] in ends for ends in document["range"]["holds"])]
     ticks: list[tuple[float, str]] = []
+
+    def has_room(place: float, label: str) -> bool:
+        for other_place, other_label in ticks:
+            needed_chars = (len(label) + len(other_label)) / 2 + MIN_LABEL_GAP_CHARS
+            if abs(place - other_place) < char_width * needed_chars:
+                return False
+        return True
+
     for value in (tried[0], tried[-1], *borders, *tried):
-        place, label = length * axis.position(value["number"]), printable(value_text(value))
-        if all(abs(place - other) >= char_width * ((len(label) + len(text)) / 2 + 3) for other, text in ticks):
+        place = length * axis.position(value["number"])
+        label = printable(value_text(value))
+        if has_room(place, label):
             ticks.append((place, label))
     return sorted(ticks)
 
@@ -154,7 +171,8 @@ def spaced_ticks(document: CompareDocument, length: float, char_width: float) ->
 def table_rows(document: CompareDocument) -> list[list[str]]:
     """Return the headings, and a row for each value."""
     shown = plots(document)
-    rows = [[printable(document["columns"][0]["label"][0]["key"]), "verdict", *(plot.name for plot in shown)]]
+    setting = document["columns"][0]["label"][0]
+    rows = [[printable(setting["key"]), "verdict", *(plot.name for plot in shown)]]
     for tried in document["range"]["values"]:
         column = None if tried["column"] is None else document["columns"][tried["column"]]
         cells = [printable(value_text(tried)), compare_text.verdict_cell(column).value if column else "not valid"]
@@ -174,10 +192,12 @@ def table_legend(document: CompareDocument) -> str:
 
 def _plot_lines(document: CompareDocument, symbols: Symbols, width: int) -> Iterator[str]:
     """Yield the plots one below the other, and below the last one the verdicts and the axis that they share."""
-    shown, (title, axis) = plots(document), setting_axis(document)
+    shown = plots(document)
+    title, axis = setting_axis(document)
     labels = [_row_labels(plot) for plot in shown]
-    margin = max(map(len, ["verdict", *(label for each in labels for label in each.values())]))
-    last_column = min(MAX_PLOT_COLUMNS, width - margin - 8)
+    label_texts = [label for each in labels for label in each.values()]
+    margin = max(map(len, ["verdict", *label_texts]))
+    last_column = min(MAX_PLOT_COLUMNS, width - margin - SPARE_COLUMNS)
 
     def column_of(value: TriedValue) -> int:
         return round(last_column * axis.position(value["number"]))
@@ -189,10 +209,11 @@ def _plot_lines(document: CompareDocument, symbols: Symbols, width: int) -> Iter
             edge = _sign("tick" if row in label_by_row else "axis", symbols)
             yield f"{label_by_row.get(row, ''):>{margin}} {edge}{''.join(grid[row])}"
 
+    sign_by_outcome = symbols.verdicts | {"error": "!", "rejected": "-"}
     verdicts = [" "] * (last_column + 1)
     for value in sorted(document["range"]["values"], key=lambda each: each["outcome"] != "pass"):
         # Close values share a place. The passes come first, so that none of them hides a failure.
-        verdicts[column_of(value)] = (symbols.verdicts | {"error": "!", "rejected": "-"})[value["outcome"]]
+        verdicts[column_of(value)] = sign_by_outcome[value["outcome"]]
     ticks = ""
     for place, label in spaced_ticks(document, last_column, char_width=1):
         ticks = ticks.ljust(margin + 2 + round(place) - len(label) // 2) + label

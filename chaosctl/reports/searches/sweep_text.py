@@ -52,18 +52,14 @@ MAX_SEEDS = 10
 
 def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     """Return the report, wrapped to about `width` columns."""
-    return "\n".join(
-        [
-            str(headline(document, symbols)),
-            *(f"  {line}" for line in [*summary(document), f"Tested: {tested_line(document)}"]),
-            *(
-                fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False)
-                for line in coverage(document)
-            ),
-            *seed_lines(document, width),
-            *_metrics_table(document, width),
-        ]
-    )
+    lines = [str(headline(document, symbols))]
+    lines += [f"  {line}" for line in summary(document)]
+    lines.append(f"  Tested: {tested_line(document)}")
+    for line in coverage(document):
+        lines.append(fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False))
+    lines += seed_lines(document, width)
+    lines += _metrics_table(document, width)
+    return "\n".join(lines)
 
 
 def headline(document: SweepDocument, symbols: Symbols) -> Headline:
@@ -117,10 +113,10 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         yield f"Not tried: {count:,} more single {plural(count, 'fault')}. More --time or --seeds tries more."
     yield from map(printable, document["notes"])
     if document["choices"] and document["swarm"]:
-        choices = (
-            f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"
-            for key, values in document["choices"].items()
-        )
+        choices = []
+        for key, values in document["choices"].items():
+            distinct = dict.fromkeys(map(toml_text, values))
+            choices.append(f"{key} = {' or '.join(distinct)}")
         yield f"Each seed chose: {'; '.join(map(printable, choices))}"
     elif document["choices"]:
         yield "The table [swarm] of the file had no effect. It needs `chaosctl explore`."
@@ -156,7 +152,9 @@ def seed_lines(document: SweepDocument, width: int) -> Iterator[str]:
 
 def seed_list(group: SeedGroup) -> str:
     """Name the first seeds of a group, or its first single fault."""
-    seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
+    seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS]))
+    if group["count"] > MAX_SEEDS:
+        seeds += ", ..."
     return printable(group["fault"]) or seeds
 
 
@@ -165,9 +163,12 @@ def next_commands(document: SweepDocument, group: FailureGroup) -> dict[str, str
     if not group["run"]:
         return {}
     run = shell_argument(group["run"])
-    options = ["--simulate"] if document["runtime"] == "simulation" else []
-    of_chosen_faults = {"repeat": rerun_command(group["file"], *options), "shrink": f"chaosctl shrink {run}"}
-    return {"next": f"chaosctl report {run}"} | (of_chosen_faults if document["swarm"] else {})
+    commands = {"next": f"chaosctl report {run}"}
+    if document["swarm"]:
+        options = ["--simulate"] if document["runtime"] == "simulation" else []
+        commands["repeat"] = rerun_command(group["file"], *options)
+        commands["shrink"] = f"chaosctl shrink {run}"
+    return commands
 
 
 def _overall_verdict(document: SweepDocument) -> str:
@@ -175,7 +176,9 @@ def _overall_verdict(document: SweepDocument) -> str:
         return "broken"
     if document["failed"]:
         return "fail"
-    return "unknown" if document["unknown_reasons"] or document["is_interrupted"] or not document["passed"] else "pass"
+    if document["unknown_reasons"] or document["is_interrupted"] or not document["passed"]:
+        return "unknown"
+    return "pass"
 
 
 def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
@@ -184,7 +187,8 @@ def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], noun)} failed")
         for sentence in (group["why"], *group["details"]):
             yield fill(printable(sentence), width, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
-        yield f"  {'fault' if group['fault'] else 'seeds'}  {seed_list(group)}"
+        label = "fault" if group["fault"] else "seeds"
+        yield f"  {label}  {seed_list(group)}"
         yield from (f"  {purpose:<6} {command}" for purpose, command in next_commands(document, group).items())
 
 
@@ -245,15 +249,16 @@ def metric_rows(
 
 
 def _quantile_text(metric: Spread, quantile: str) -> str:
-    text, upper_bound = format_metric(metric[quantile], metric["unit"]), metric.get("upper_bounds", {}).get(quantile, 0)
+    text = format_metric(metric[quantile], metric["unit"])
+    upper_bound = metric.get("upper_bounds", {}).get(quantile, 0)
     return with_bounds(text, metric[quantile], upper_bound, is_lower_bound=quantile in metric.get("at_least", ()))
 
 
 def _is_always_zero(metric: Spread) -> bool:
     """Return whether a metric was 0 with every seed. It then gets no row."""
-    return metric.keys().isdisjoint(("at_least", "upper_bounds")) and all(
-        metric[quantile] == 0 for quantile in QUANTILES
-    )
+    if "at_least" in metric or "upper_bounds" in metric:
+        return False
+    return all(metric[quantile] == 0 for quantile in QUANTILES)
 
 
 def metrics_note(document: SweepDocument, keys: Collection[str]) -> str:

@@ -67,7 +67,9 @@ def summary(document: VerifyDocument) -> Iterator[str]:
 
 def tested_line(document: VerifyDocument) -> str:
     """Return the system under test, and the work of the whole search."""
-    counts = {"state": document["states"]} | ({"seed": document["swarm"]["seeds"]} if document["swarm"] else {})
+    counts = {"state": document["states"]}
+    if swarm := document["swarm"]:
+        counts["seed"] = swarm["seeds"]
     work = ", ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
     return f"{printable(document['system'])}, {work}, {document['wall_s']:.1f} s"
 
@@ -76,8 +78,11 @@ def step_rows(violation: Violation) -> Iterator[tuple[str, str]]:
     """Yield the number of each step, and a sentence such as "n2 receives vote from n1: term 2"."""
     changes = dict(enumerate(violation.get("changes", ()), 1))
     for number, (step, is_duplicate) in enumerate(with_duplicates_marked(violation["steps"]), 1):
-        text = f"{step.node} {input_words(step)}{' again' if is_duplicate else ''}"
-        if fields := [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]:
+        text = f"{step.node} {input_words(step)}"
+        if is_duplicate:
+            text += " again"
+        fields = [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]
+        if fields:
             text += f": {printable(', '.join(fields))}"
         if ending := ending_words(step):
             text += f"; then it {ending}"
@@ -107,12 +112,16 @@ def shows_bounds(document: VerifyDocument) -> bool:
 
 def bounds_table(document: VerifyDocument) -> list[list[str]]:
     """Return the headings, and a row for each of the finished bounds."""
-    return [list(BOUNDS_HEADINGS), *([f"{count:,}" for count in row.values()] for row in document["finished"])]
+    rows = [list(BOUNDS_HEADINGS)]
+    for bounds in document["finished"]:
+        rows.append([f"{count:,}" for count in bounds.values()])
+    return rows
 
 
 def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for what the finished bounds cover. Only the first row of a kind has the label."""
-    operations = document["script"][: max(row["operations"] for row in document["finished"])]
+    operation_count = max(row["operations"] for row in document["finished"])
+    operations = document["script"][:operation_count]
     undecided: defaultdict[str, list[str]] = defaultdict(list)
     for check, why in document["undecided"].items():
         undecided[why].append(check)
@@ -124,7 +133,9 @@ def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
         "held fixed": document["held_fixed"],
     }
     for label, texts in texts_by_label.items():
-        yield from (("" if number else label, escape_controls(text)) for number, text in enumerate(texts))
+        for number, text in enumerate(texts):
+            shown_label = label if number == 0 else ""
+            yield shown_label, escape_controls(text)
 
 
 def _command_lines(commands: dict[str, str]) -> list[str]:

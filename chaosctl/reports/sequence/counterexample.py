@@ -103,7 +103,8 @@ class CounterexampleDiagram:
     def _of_event(self, row: EventRow) -> Iterator[Note]:
         info = self._info
         note = partial(Note, time_ns=row.time, lifelines=(row.node,))
-        kind, is_evidence = event_kind(row, info), row.id in self._cited_events
+        kind = event_kind(row, info)
+        is_evidence = row.id in self._cited_events
         if row.role == RUNNER:
             if row.event == Died.event_name():
                 yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")

@@ -22,6 +22,9 @@ from chaosctl.support.text import plural
 
 ROWS = 32
 
+CANDIDATES_PER_ROW = 4
+"""Bounds how many steps are tried for the available rows."""
+
 
 class Lifeline(NamedTuple):
     """A node, a service or the clients."""
@@ -83,7 +86,8 @@ class Diagram:
             return self.rows_of(self.steps)
         steps = self._joined_steps
         if limit is None:
-            limit = min(2 * ROWS, max(ROWS, 2 * sum(step.rank == StepRank.ESSENTIAL for step in steps)))
+            essential_count = sum(step.rank == StepRank.ESSENTIAL for step in steps)
+            limit = min(2 * ROWS, max(ROWS, 2 * essential_count))
         kept = self._most_important(limit)
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the state.
         hidden_arrows = last_kept = 0
@@ -93,10 +97,13 @@ class Diagram:
                 last_notes |= dict.fromkeys(step.lifelines, step)
             if position in kept:
                 rows.append(self._row(step, _moment_ns(steps, position), last_notes))
-                hidden_arrows, last_kept = 0, position
+                hidden_arrows = 0
+                last_kept = position
                 continue
-            hidden_arrows += isinstance(step, Arrow)
-            if hidden_arrows and rows and (position + 1 in kept or position + 1 == len(steps)):
+            if isinstance(step, Arrow):
+                hidden_arrows += 1
+            ends_gap = position + 1 in kept or position + 1 == len(steps)
+            if hidden_arrows and rows and ends_gap:
                 text = f"{hidden_arrows} more {plural(hidden_arrows, 'arrow')}"
                 folded = tuple(steps[last_kept + 1 : position + 1])
                 gap = Note(time_ns=step.time_ns, text=text, kind="gap", folded=folded)
@@ -126,13 +133,14 @@ class Diagram:
             return steps[position].rank, min(abs(position - key) for key in neighbours), -position
 
         def keep_if_room(positions: set[int]) -> None:
+            # Each gap that hides an arrow takes a row for its mark.
             gaps = pairwise([*sorted(kept | positions), len(steps)])
             marks = sum(arrows_before[below] > arrows_before[above + 1] for above, below in gaps)
             if len(kept | positions) + marks <= limit:
                 kept.update(positions)
 
         ranked = sorted(range(len(steps)), key=priority)
-        for position in ranked[: 4 * limit]:
+        for position in ranked[: CANDIDATES_PER_ROW * limit]:
             if steps[position].rank == StepRank.ESSENTIAL:
                 keep_if_room({position})
         parts = [self._positions_of(part) for part in self.parts]
@@ -143,7 +151,7 @@ class Diagram:
         others = [
             position for position in ranked if position not in in_parts and steps[position].rank < StepRank.REPEAT
         ]
-        for position in others[: 4 * limit]:
+        for position in others[: CANDIDATES_PER_ROW * limit]:
             keep_if_room(self._with_causes({position}))
         # A gap of one step is pointless: its mark takes as much room as the arrow that it hides.
         for position in sorted(kept):
@@ -152,10 +160,13 @@ class Diagram:
         return kept
 
     def _with_causes(self, positions: set[int]) -> set[int]:
-        found, new = set(positions), positions
-        while new:
-            new = set().union(*(self._causes_by_position.get(position, ()) for position in new)) - found
-            found |= new
+        found = set(positions)
+        pending = list(positions)
+        while pending:
+            for cause in self._causes_by_position.get(pending.pop(), ()):
+                if cause not in found:
+                    found.add(cause)
+                    pending.append(cause)
         return found
 
     @cached_property

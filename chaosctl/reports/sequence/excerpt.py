@@ -59,6 +59,9 @@ MAX_CANDIDATES = 20
 MARGIN_NS = 500 * NS_PER_MS
 """How long before an excerpt the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
 
+SHORT_MARGIN_NS = 100 * NS_PER_MS
+"""How long after a milestone or an early operation the logs are read."""
+
 MAX_PRELUDE_NS = 3000 * NS_PER_MS
 """A fault that is even longer before a failure gets its own rows, but the logs in between are not read."""
 
@@ -248,7 +251,7 @@ def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
     if is_scripted(recording):
         # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
         if not failed or len(recorded_steps(recording)) <= MAX_STEPS_OF_SMALL_PLAN:
-            excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_without_crowds(workload)))
+            excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_with_few_rivals(workload)))
     elif not failed:
         early = _early_calls(recording, excerpt)
     excerpt = _with_logs(recording, excerpt, early)
@@ -289,9 +292,9 @@ def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) ->
     spans = [(first_ns, last_ns)]
     for fault in excerpt.faults:  # Of a fault that is long past, only its own rows are read.
         spans += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
-    spans += [(each.time_ns - MARGIN_NS, each.time_ns + MARGIN_NS // 5) for each in excerpt.milestones]
+    spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in excerpt.milestones]
     if early:
-        spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + MARGIN_NS // 5))
+        spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + SHORT_MARGIN_NS))
     entries: list[Entry] = []
     for span in merge_spans(spans):
         entries += entries_between(recording, *span)
@@ -352,15 +355,19 @@ def _by_index(calls: Iterable[Call]) -> dict[int, Call]:
 
 def _excerpt_of_first_fault(recording: Recording) -> Excerpt:
     phases = Phases.of(recording)
-    # An instant command at time 0 only sets the stage.
+    # An instant command at time 0 is only part of the setup.
     faults = [fault for fault in phases.faults if fault.end_ns > 0] or list(phases.faults)
-    faults = faults[: MAX_FAULTS if is_scripted(recording) else 1]
+    limit = MAX_FAULTS if is_scripted(recording) else 1
+    faults = faults[:limit]
     if not faults:
         return Excerpt(0, MARGIN_NS, faults)
 
-    end_ns = max(fault.end_ns for fault in faults)
-    before_later_faults_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns]
-    return Excerpt(faults[0].start_ns, min([end_ns + MARGIN_NS, *before_later_faults_ns[:1]]), faults)
+    healed_ns = max(fault.end_ns for fault in faults)
+    end_ns = healed_ns + MARGIN_NS
+    later_faults = [fault for fault in phases.faults if fault.start_ns > healed_ns]
+    if later_faults:
+        end_ns = min(end_ns, later_faults[0].start_ns - 1)
+    return Excerpt(faults[0].start_ns, end_ns, faults)
 
 
 def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
@@ -371,7 +378,8 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     for call in calls:
         times_ns += [row.time for row in call.rows]
     in_run_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
-    first_ns, last_ns = min(in_run_ns, default=0), max(in_run_ns, default=phases.end_ns)
+    first_ns = min(in_run_ns, default=0)
+    last_ns = max(in_run_ns, default=phases.end_ns)
     # Final reads and missed deadlines reveal damage only when the run ends. A fault after `last_ns` may have done it.
     is_seen_at_the_end = len(in_run_ns) < len(times_ns) or not times_ns or check.overdue is not None
     faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
@@ -505,7 +513,7 @@ def _with_named_calls(excerpt: Excerpt, calls: Sequence[Call]) -> Excerpt:
     return replace(excerpt, calls=named | excerpt.calls, evidence=evidence, threads=frozenset(named))
 
 
-def _without_crowds(calls: Sequence[Call]) -> list[Call]:
+def _with_few_rivals(calls: Sequence[Call]) -> list[Call]:
     """Return the calls, but of several that race only the first two to succeed: a winner, and one that it outran."""
     kept: list[Call] = []
     for call in sorted(calls, key=lambda call: (call.outcome != "ok", call.ended_ns)):
@@ -647,7 +655,8 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
 
     def target(call: Call) -> object:
         value = call.invoked.value
-        return call.invoked.f, value[:1] if isinstance(value, list) else None
+        key = value[:1] if isinstance(value, list) else None
+        return call.invoked.f, key
 
     others = set().union(*(group for group in fault.row.groups if first.node not in group))
     beyond = (call for call in calls if call.node in others and call.ended_ns < fault.end_ns)

@@ -56,7 +56,7 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
     yield from (message for message in messages if message.faults)
 
     others = [*excerpt.milestone_events, *explained]
-    # A refusal that happened by chance would hide how the protocol works, but a script means each of its operations.
+    # A refusal that happened by chance would hide how the protocol works, but in a script a refusal is intended.
     if not info.load.is_scripted:
         refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
         others.sort(key=lambda action: action.thread in refused)

@@ -41,7 +41,8 @@ class Notes:
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
         """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
-        excerpt, fault = self._excerpt, self._faults.get(row.occurrence)
+        excerpt = self._excerpt
+        fault = self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
         is_of_excerpt = fault in excerpt.faults and row.time <= max(excerpt.end_ns, excerpt.evidence.last_ns)

@@ -84,9 +84,8 @@ def _missed_thresholds(run: StoredRun) -> dict[str, CheckResult]:
 
 def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Diagram:
     recording, info = run.recording, run.recording.info
-    steps = CounterexampleDiagram(
-        recording, read_steps(run.folder, info.nodes), failed.evidence if failed else []
-    ).steps()
+    evidence = failed.evidence if failed else []
+    steps = CounterexampleDiagram(recording, read_steps(run.folder, info.nodes), evidence).steps()
     names = [CLIENT, *info.nodes] if calls_of(recording) else info.nodes
     return Diagram(
         lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
@@ -102,7 +101,7 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     partition = excerpt.partition
     far_side = partition.row.groups[1] if partition else ()
 
-    drawn = sorted(_steps_of(recording, excerpt, far_side), key=lambda pair: (pair[1].time_ns, _tie_order(pair[0])))
+    drawn = sorted(_steps_of(recording, excerpt, far_side), key=_drawing_order)
     steps = [step for _, step in drawn]
     priorities = Priorities(recording, excerpt, drawn)
     lifelines = _lifelines(recording, steps, far_side)
@@ -174,11 +173,14 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
         yield row, arrows.of_operation(row, call)
 
 
-def _tie_order(entry: Entry) -> int:
-    """Order one instant by cause: what the nodes did, the fault that this set off, and the connections it broke."""
+def _drawing_order(drawn: tuple[Entry, Step]) -> tuple[int, int]:
+    """Return a sort key. In one instant, the nodes act, this sets off a fault, and that breaks connections."""
+    entry, step = drawn
     if isinstance(entry, Operation) and "connection-broken" in (entry.error or ()):
-        return 2
-    return 1 if isinstance(entry, FaultRow) and entry.trigger else 0
+        return step.time_ns, 2
+    if isinstance(entry, FaultRow) and entry.trigger:
+        return step.time_ns, 1
+    return step.time_ns, 0
 
 
 # Lifelines.
@@ -212,7 +214,8 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
         return ("leader",)
     # Roles that every node has do not tell the nodes apart, so we show them only if there are no others.
     special_roles = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)]
-    roles = tuple(role for role in special_roles or info.placement if node in info.placement[role])
+    shown_roles = special_roles or list(info.placement)
+    roles = tuple(role for role in shown_roles if node in info.placement[role])
     if special_roles and roles and leaders.intersection(info.placement[roles[0]]):
         return ("standby",)  # It shares a special role with the leader, and so can replace it.
     return roles[:1] if info.leader_event else roles  # Beside "leader", the first role stands for all.

@@ -46,17 +46,23 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
     """Return the steps without the retries that are like the one before, and a note in place of each series."""
     hops = [step for step in steps if isinstance(step, Hop)]
     retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
-    left_out, notes = set[int](), []
+    left_out: set[int] = set()
+    notes = []
     for _, series in groupby(retries, key=_without_reads):
-        if equal := list(series)[1:]:
-            left_out.update(retry[0].attempt for retry in equal)
-            text = f"{len(equal)} more {'retry' if len(equal) == 1 else 'retries'} with the same result"
-            notes.append(Note(time_ns=equal[0][0].start_ns, text=text, kind="event", rank=StepRank.ESSENTIAL))
-    return [step for step in steps if not (isinstance(step, Hop) and step.attempt in left_out)], notes
+        _shown, *equal = series
+        if not equal:
+            continue
+        first_hops = [retry[0] for retry in equal]
+        left_out.update(hop.attempt for hop in first_hops)
+        noun = "retry" if len(equal) == 1 else "retries"
+        text = f"{len(equal)} more {noun} with the same result"
+        notes.append(Note(time_ns=first_hops[0].start_ns, text=text, kind="event", rank=StepRank.ESSENTIAL))
+    kept = [step for step in steps if not isinstance(step, Hop) or step.attempt not in left_out]
+    return kept, notes
 
 
 def _without_reads(retry: list[Hop]) -> list[object]:
-    """A program that has just started reads more, to fill its caches."""
+    """Return what equal retries share. Reads do not count, because a restarted program must fill its caches."""
     return [(hop.sender, hop.label, hop.fate) for hop in retry if not hop.is_read]
 
 

@@ -49,7 +49,8 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
             if check.tells_loss:
                 return name, CheckResult(check.result, check.why, [loss])
             return "lost-writes", CheckResult(check.result, loss.text, [loss])
-    if check.overdue and not any(each.operations for each in check.evidence) and (failure := _last_failure(recording)):
+    cites_operations = any(finding.operations for finding in check.evidence)
+    if check.overdue and not cites_operations and (failure := _last_failure(recording)):
         return name, replace(check, evidence=[*check.evidence, failure])
     return name, check
 

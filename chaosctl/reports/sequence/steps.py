@@ -142,13 +142,15 @@ def _causal_order(step: Step) -> tuple[int, bool]:
 
 def _add_step(rows: list[Step], step: Step) -> None:
     """Move a step up into the nearest row that it can join. If something is in the way, it gets a new row."""
-    for position in reversed(range(len(rows))[-MAX_LOOKBACK:]):
+    oldest = max(0, len(rows) - MAX_LOOKBACK)
+    for position in reversed(range(oldest, len(rows))):
         row = rows[position]
         if step.time_ns - row.time_ns > MAX_JOINED_NS:
             break
         if joined := _joined(row, step):
             actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            rows[position] = replace(joined, joined_ns=(*row.joined_ns, *((name, step.time_ns) for name in actors)))
+            acted_ns = tuple((name, step.time_ns) for name in actors)
+            rows[position] = replace(joined, joined_ns=row.joined_ns + acted_ns)
             return
         if _may_have_caused(row, step):
             break
@@ -211,7 +213,9 @@ def _count_retries(rows: Iterable[Step]) -> list[Step]:
             key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
             position = first_positions.setdefault(key, len(counted))
             # A message that arrives may change something, so only an unbroken series of those counts as one row.
-            if position < len(counted) and (row.is_lost_to_all or position == len(counted) - 1):
+            is_retry = position < len(counted)
+            is_consecutive = position == len(counted) - 1
+            if is_retry and (row.is_lost_to_all or is_consecutive):
                 first = counted[position]
                 assert isinstance(first, Arrow), "only the positions of arrows are noted"
                 counted[position] = replace(first, times=first.times + 1)

@@ -55,10 +55,11 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
     for row in rows:
         time = "" if row.is_gap else time_text(row.step.time_ns)
         first, *others = layout.draw(row)
-        lines.append((time if time != last_time else "").ljust(margin) + first)
+        shown_time = "" if time == last_time else time
+        lines.append(shown_time.ljust(margin) + first)
         lines += [" " * margin + line for line in others]
         last_time = time
-    return [(line if symbols is UNICODE else line.translate(TO_ASCII)).rstrip() for line in lines]
+    return [_in_symbols(line, symbols).rstrip() for line in lines]
 
 
 def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
@@ -69,7 +70,7 @@ def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols)
     layout = _Layout(diagram, width, spacing)
 
     def text(line: _Line) -> str:
-        return str(line)[:width].translate({} if symbols is UNICODE else TO_ASCII)
+        return _in_symbols(str(line)[:width], symbols)
 
     heading = "".join(name.ljust(spacing) for name in names)
     return heading, [(text(layout.without_words(row)), text(layout.lifelines(row))) for row in rows]
@@ -82,7 +83,11 @@ def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
         "╏ partition": any(row.is_split for row in rows),
         "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
     }
-    return [words if symbols is UNICODE else words.translate(TO_ASCII) for words in is_used if is_used[words]]
+    return [_in_symbols(words, symbols) for words in is_used if is_used[words]]
+
+
+def _in_symbols(text: str, symbols: Symbols) -> str:
+    return text if symbols is UNICODE else text.translate(TO_ASCII)
 
 
 def _initials(names: list[str]) -> list[str]:
@@ -114,12 +119,11 @@ class _Layout:
             yield from self._headings(lifelines)
 
     def _headings(self, lifelines: Sequence[Lifeline]) -> Iterator[str]:
-        """Headings that are too wide to stand side by side take turns on several levels."""
-        widest = max(
-            len(word)
-            for name, roles in lifelines
-            for word in [name.strip(), *re.split("[ -]", _role_words(name, roles))]
-        )
+        """Yield the lines of the headings. Those too wide to stand side by side take turns on several levels."""
+        widest = 0
+        for name, roles in lifelines:
+            unbreakable = [name.strip(), *re.split("[ -]", _role_words(name, roles))]
+            widest = max(widest, *map(len, unbreakable))
         levels = min(widest // self._spacing + 1, len(lifelines))
         for level in range(levels):
             headings = {}
@@ -132,7 +136,8 @@ class _Layout:
             for words in zip_longest(*headings.values(), fillvalue=""):
                 line = _Line(self._width)
                 for number, column in enumerate(self._columns.values()):
-                    line.write(column, "│" if number % levels < level else "")
+                    if number % levels < level:  # Its heading is further up, so its lifeline has begun.
+                        line.write(column, "│")
                 for column, word in zip(headings, words, strict=True):
                     line.write(column, word)
                 yield str(line)
@@ -224,7 +229,11 @@ def _role_words(name: str, roles: Sequence[str]) -> str:
 
 def _shortened(name: str, room: int) -> str:
     """Leave out the middle of a name that is too long. Names often differ only in their ends."""
-    return name if len(name) <= room else f"{name[: (room - 1) // 2]}~{name[-(room // 2) :]}"
+    if len(name) <= room:
+        return name
+    head_chars = (room - 1) // 2
+    tail_chars = room // 2
+    return f"{name[:head_chars]}~{name[-tail_chars:]}"
 
 
 def _label_column(label: str, columns: Sequence[int]) -> int | None:

@@ -66,7 +66,7 @@ class TracedMessage:
     """The message that it answers."""
     causes: "list[Action]" = field(repr=False)
     round: "list[TracedMessage]" = field(repr=False)
-    """It and its like: the copies of a message to several nodes, or what these nodes sent in return."""
+    """It and its siblings: the copies of a message to several nodes, or what these nodes sent in return."""
     lost_because: str = ""
     delivered_ns: int | None = None
     faults: set[int] = field(default_factory=set)
@@ -97,10 +97,15 @@ class Emitted:
 
     @cached_property
     def name(self) -> str:
-        """What it shares with its like. A step that cuts a log is not like the many that append to it."""
-        if change := change_in(self.row):
-            return " ".join(sorted({f"{edit.path[0]}{'-' if edit.removed else '='}" for edit in change.edits}))
-        return self.row.event
+        """The name of its event. A change of variables is named by its edits, so a cut differs from an append."""
+        change = change_in(self.row)
+        if not change:
+            return self.row.event
+        edits = set()
+        for edit in change.edits:
+            sign = "-" if edit.removed else "="
+            edits.add(f"{edit.path[0]}{sign}")
+        return " ".join(sorted(edits))
 
     @property
     def fields(self) -> dict[str, Any]:
@@ -124,9 +129,8 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_a
         is_read = row.time >= start_ns and (len(entries) < limit or tracker.continues(row))
         if is_read and (entry := tracker.entry(row)):
             entries.append(entry)
-    _mark_periodic(
-        [entry for entry in entries if isinstance(entry, TracedMessage)], recording.info.vocabulary.election_messages
-    )
+    messages = [entry for entry in entries if isinstance(entry, TracedMessage)]
+    _mark_periodic(messages, recording.info.vocabulary.election_messages)
     return entries
 
 
@@ -196,7 +200,7 @@ class _Tracker:
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
         self._last_deliveries: dict[str, Delivered] = {}  # By node.
         self._event_ids: set[str] = set()
-        self._bearers: defaultdict[tuple[str, Ballot], dict[str, TracedMessage]] = defaultdict(dict)
+        self._by_ballot: defaultdict[tuple[str, Ballot], dict[str, TracedMessage]] = defaultdict(dict)
         """By node and ballot, the first request of each type that the node has answered to the ballot's owner."""
 
     def continues(self, row: Row) -> bool:
@@ -217,12 +221,14 @@ class _Tracker:
             case Operation(type="invoke"):
                 self._operations[row.client] = row.index
             case FaultRow(phase="applied"):
-                self._bearers.clear()  # The rivals of an earlier time would take the rows that the fault needs.
+                self._by_ballot.clear()  # The rivals of an earlier time would take the rows that the fault needs.
         return row
 
     def _sent(self, row: MessageRow) -> TracedMessage:
-        node, fields = row.process, body_of(row)
-        wake, content = self._wake_of(node, row), _content(node, fields)
+        node = row.process
+        fields = body_of(row)
+        wake = self._wake_of(node, row)
+        content = _content(node, fields)
         request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
         is_periodic = row.type in self._info.vocabulary.periodic_messages
         is_background = is_periodic or row.type in self._info.vocabulary.election_messages
@@ -344,12 +350,14 @@ class _Tracker:
 
     def _trace_ballots(self, answer: TracedMessage, request: TracedMessage) -> None:
         """Remember the ballots of a request, and link an answer to the earlier requests whose ballots it names."""
-        node, asked = answer.row.process, _ballots(request.fields)
+        node = answer.row.process
+        asked = _ballots(request.fields)
         for ballot in asked:
-            if ballot[1] == request.row.process and not request.is_periodic:
-                self._bearers[node, ballot].setdefault(request.row.type, request)
+            _number, owner = ballot
+            if owner == request.row.process and not request.is_periodic:
+                self._by_ballot[node, ballot].setdefault(request.row.type, request)
         for ballot in sorted(_ballots(answer.fields) - asked):
-            for source in self._bearers[node, ballot].values():
+            for source in self._by_ballot[node, ballot].values():
                 answer.sources.append(source)
                 answer.causes += source.round  # With its copies: one to the node itself has no arrow.
 
@@ -365,7 +373,7 @@ def _is_without_news(row: EventRow) -> bool:
 
 def _content(node: str, fields: dict[str, Any]) -> tuple[str, str]:
     """Return what a message shares with its copies and retries."""
-    return node, repr([item for item in fields.items() if item[0] != "msg_id"])
+    return node, repr([(key, value) for key, value in fields.items() if key != "msg_id"])
 
 
 def _flattened(value: Any) -> list[Any]:

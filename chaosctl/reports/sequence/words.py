@@ -86,7 +86,8 @@ def request_words(call: Call) -> str:
     """Return "propose 7", or "write key 1: 36" for an operation on one of several keys."""
     match call.invoked.f, call.invoked.value:
         case "read" | "write" | "cas" as f, [int() | str() as key, value]:
-            operation, argument = f"{f} key {_value_text(key)}", _value_text(value)
+            operation = f"{f} key {_value_text(key)}"
+            argument = _value_text(value)
             return printable(f"{operation}: {argument}" if argument else operation)
         case "txn", list() as steps if words := _transaction_words(steps, is_answer=False):
             return words
@@ -172,7 +173,7 @@ def _point_words(point: str) -> str:
     call, _, side = step.partition(":")
     write, _, message = call.partition(".")
     action = f"sending {message}" if message else f'saving "{write}"'
-    return f"{'before' if side == 'pre' else 'after'} {action}"
+    return f"before {action}" if side == "pre" else f"after {action}"
 
 
 def _value_text(value: Any, depth: int = 0) -> str:

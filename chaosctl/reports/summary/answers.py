@@ -88,7 +88,8 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
     if any(each.metric == harm.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
     info = run.recording.info
-    if is_proven and (info.subject_kind == "pattern" or info.contract.promises) and not run.experiment.system.broken:
+    has_known_design = info.subject_kind == "pattern" or bool(info.contract.promises)
+    if is_proven and has_known_design and not run.experiment.system.broken:
         return "this design allows that"
     for check in _checks(run):
         if check.result is not Verdict.PASS and check.harm and harm.counted_as in check.harm.counted_as:
@@ -107,16 +108,14 @@ def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list
 
 def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     """Return for how long two nodes led. In a pattern with data, its checks of that data tell whether it mattered."""
-    info, overlap = run.recording.info, overall_value(run, "dual-leader-time")
+    info = run.recording.info
+    overlap = overall_value(run, "dual-leader-time")
     if overlap is None:
         return []
     is_election = info.workload in ("leadership", "none")
     if overlap.value and (is_election or info.has_real_programs):
-        return [
-            SummaryRow(
-                CONSISTENCY, f"two nodes claimed to lead for {format_measured(overlap, 's', at_least='at least')}"
-            )
-        ]
+        length = format_measured(overlap, "s", at_least="at least")
+        return [SummaryRow(CONSISTENCY, f"two nodes claimed to lead for {length}")]
     if is_election and not overlap.is_lower_bound:
         return [SummaryRow(CONSISTENCY, "never two leaders at once")]
     return []

@@ -143,8 +143,11 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
 
 def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     recording = run.recording
-    crashed = {node for row in recording.faults if row.is_crash_start for node in row.targets}
+    crashes = [row for row in recording.faults if row.is_crash_start]
     for name, why in recording.info.service.forgetful_servers.items():
-        if name in crashed:
-            would_help = promise_without_crashes(recording, verdict)
-            yield why + (' To accept that, write promise = "no-durability" in [expect].' if would_help else "")
+        if not any(name in crash.targets for crash in crashes):
+            continue
+        if promise_without_crashes(recording, verdict):
+            yield f'{why} To accept that, write promise = "no-durability" in [expect].'
+        else:
+            yield why

@@ -25,7 +25,10 @@ def why_no_takeover(run: StoredRun) -> Iterator[str]:
     info = run.recording.info
     for fault in Phases.of(run.recording).faults:
         leader = _unreplaced_leader(run.recording, fault)
-        if leader and (reason := info.membership.why_no_takeover or _why_no_election(run.recording, fault, leader)):
+        if not leader:
+            continue
+        reason = info.membership.why_no_takeover or _why_no_election(run.recording, fault, leader)
+        if reason:
             yield f"No node took over from {leader}. {reason}"
             return
 
@@ -56,7 +59,8 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
 def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
     """Return a sentence if too few voters could reach each other at the end of a fault."""
     info = recording.info
-    members, needed = frozenset(info.membership.members), info.membership.takeover_quorum
+    members = frozenset(info.membership.members)
+    needed = info.membership.takeover_quorum
     if info.membership.changes_members:
         quorum = quorum_at(recording, fault.start_ns)
         members, needed = quorum.voters, quorum.to_elect

@@ -88,11 +88,11 @@ def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | Non
         return None
     faults = Phases.of(recording).faults
     is_unseen_until_end = check.contradiction is None or _is_final(check.contradiction.stuck, recording)
-    if (fault := blamed_fault(check, recording)) or not is_unseen_until_end:
-        return fault
-    ends_in_final_read = bool(check.evidence) and any(
-        _is_final(row, recording) for row in check.evidence[-1].operations
-    )
+    if blamed := blamed_fault(check, recording):
+        return blamed
+    if not is_unseen_until_end or not check.evidence:
+        return None
+    ends_in_final_read = any(_is_final(row, recording) for row in check.evidence[-1].operations)
     has_only_crashes = all(isinstance(fault.row.fault, Crash) for fault in faults)
     return last_fault_before(END_OF_TIME, recording) if ends_in_final_read and has_only_crashes else None
 
@@ -108,7 +108,9 @@ def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -
     old_checks = _checks_with(info.contract.promises, recording)
     new_checks = _checks_with(promises, recording)
     failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
-    if not failed or failed - (old_checks - new_checks) or any(each.result == "fail" for each in verdict.thresholds):
+    removed_checks = old_checks - new_checks
+    has_missed_threshold = any(each.result == "fail" for each in verdict.thresholds)
+    if not failed or not failed.issubset(removed_checks) or has_missed_threshold:
         return False
     has_other_doubts = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
     if has_other_doubts or not _describes_all_harm(promise, recording):
@@ -130,11 +132,8 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
         return all(phase_at(term.start_ns) != FAULTS for term in successors)
     if promise == "stale-leader":  # A leader that still reaches a majority could know better.
         side_at = Phases.of(recording).side_at
-        lasting = [
-            each
-            for each in overlaps_of(recording)
-            if each.end_ns - each.start_ns >= recording.info.timing.recovery_timeout_ns / 2
-        ]
+        shortest_ns = recording.info.timing.recovery_timeout_ns / 2
+        lasting = [each for each in overlaps_of(recording) if each.end_ns - each.start_ns >= shortest_ns]
         return all(side_at(each.nodes[0], (each.start_ns + each.end_ns) // 2) == MINORITY for each in lasting)
     return True
 
@@ -151,9 +150,11 @@ def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
 
 
 def _has_lost_writes(visibility: Visibility) -> bool:
-    """Also count a write that a node had shown and then lost for good, although a later write has hidden that."""
+    """Return whether a write is lost, including one that a node had shown and lost before it was overwritten."""
     if visibility.lost or visibility.is_guess:
         return bool(visibility.lost)
     shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}
-    vanished = vanished_writes(visibility.reads)
-    return any((read.call.node, write.key, write.value) in shown for write in vanished for read in vanished[write])
+    for write, reads in vanished_writes(visibility.reads).items():
+        if any((read.call.node, write.key, write.value) in shown for read in reads):
+            return True
+    return False

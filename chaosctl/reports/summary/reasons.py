@@ -64,7 +64,8 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
         yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
     if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:  # It may have been temporary.
         yield describe_overloads(recording)
-    if not (verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice):
+    reasons_name_timeouts = verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice
+    if not reasons_name_timeouts:
         yield info.timing.timeout_warning
     if verdict.verdict == "pass":
         yield from faults_after_the_decision(recording)
@@ -146,13 +147,15 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     else:
         yield verdict.why
     names = [*failed, *(f"threshold {threshold.metric}" for threshold in unmet)]
-    if others := dict.fromkeys(names[1:]):
+    if len(names) > 1:
+        others = dict.fromkeys(names[1:])
         yield f"Also failed: {', '.join(others)}"
 
 
 def _blames_another_fault(check: CheckResult, recording: Recording) -> bool:
     """Return whether a check is about other harm than the lost writes."""
-    blamed, losses = blamed_fault(check, recording), main_losses(recording)
+    blamed = blamed_fault(check, recording)
+    losses = main_losses(recording)
     return bool(blamed and losses) and blamed not in losses[0].candidates
 
 

@@ -229,7 +229,9 @@ def _risen_latency(run: StoredRun) -> Iterator[SummaryRow]:
     for name in names:
         calm = _exact_latency(run, name, "before") or _exact_latency(run, name, "after")
         faulty = _exact_latency(run, name, "faults")
-        if calm and faulty and (faulty.value or 0) >= LATENCY_RISE * (calm.value or 0):
+        if not calm or not faulty:
+            continue
+        if (faulty.value or 0) >= LATENCY_RISE * (calm.value or 0):
             yield row_of(run, name, faulty, f"{calm.phase} {format_measured(calm, 'ms')}")
             return
 
@@ -255,7 +257,8 @@ def _busiest_node(run: StoredRun) -> Iterator[SummaryRow]:
 
 def _load(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield what the numbers depend on besides the system, unless the file makes it plain."""
-    info, availability = run.recording.info, overall_value(run, "availability")
+    info = run.recording.info
+    availability = overall_value(run, "availability")
     if availability is None:
         return
     if info.load.is_scripted:

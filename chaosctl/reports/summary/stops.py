@@ -18,7 +18,9 @@ from chaosctl.support.units import to_ns
 
 def deployment_rows(run: StoredRun) -> list[SummaryRow]:
     """Return what it cost the clients that nodes were stopped cleanly, one at a time."""
-    spans, nodes, fault_names = [], set(), set()
+    spans = []
+    nodes = set()
+    fault_names = set()
     for step, _stop in _clean_stops(run.recording):
         fault = step.faults[0]
         if len(fault.row.targets) == 1:
@@ -53,7 +55,8 @@ def ignored_signals(recording: Recording) -> Iterator[str]:
             if kill.node in fault.row.targets and deadline_ns <= kill.time <= step.end.time and step.end.has_recovered:
                 grace_by_node[kill.node] = stop.kill_after
     if grace_by_node:
-        nodes, grace_s = abbreviate(sorted(grace_by_node)), min(grace_by_node.values())
+        nodes = abbreviate(sorted(grace_by_node))
+        grace_s = min(grace_by_node.values())
         yield f"{nodes} did not exit within {grace_s:g} s of SIGTERM, and had to be killed."
 
 

@@ -226,8 +226,10 @@ def _expectation(verdict: VerdictDocument | None) -> str:
 
 def _tested_text(run: StoredRun) -> str:
     """Return "split-brain (rule none), 5 nodes, simulation, seed 1". A known server also gets its version."""
-    info, versions = run.recording.info, run.metadata.get("versions")
-    subject = f"{info.subject} {versions.get('system', '') if isinstance(versions, dict) else ''}".rstrip()
+    info = run.recording.info
+    versions = run.metadata.get("versions")
+    version = versions.get("system", "") if isinstance(versions, dict) else ""
+    subject = f"{info.subject} {version}".rstrip()
     system = system_text(subject, run.experiment.system.broken, info.shown_options, len(info.nodes))
     if info.setup.is_counterexample:  # Its seed would not repeat it.
         return printable(f"{system}, counterexample of chaosctl verify")

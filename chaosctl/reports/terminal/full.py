@@ -97,7 +97,8 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
     if summary.fault_timeline:
         parts += _fault_timeline_parts(run, summary.fault_timeline, width, show_all=show_all)
     if show_all or not summary.fault_timeline:
-        parts.append(facts_table(fact_rows(run, summary.facts, len(summary.facts) if show_all else MAX_FACTS), width))
+        limit = len(summary.facts) if show_all else MAX_FACTS
+        parts.append(facts_table(fact_rows(run, summary.facts, limit), width))
     parts += ["", *(paragraph_of(line, width) for line in (*summary.remarks, *summary.limits))]
     return Group(
         *parts, *command_lines({"Reproduce": summary.reproduce_command, "Next": summary.next_command("--html")})
@@ -109,7 +110,9 @@ def _fault_timeline_parts(
 ) -> list[RenderableType]:
     """Lay out a row for each fault, and the details of the one that matters, unless all facts follow anyway."""
     parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording))]
-    for entry in () if show_all else fault_timeline.opened:
+    if show_all:
+        return parts
+    for entry in fault_timeline.opened:
         rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
         parts += ["", paragraph_of(f"In {entry.row.fault} and after it:", width), facts_table(rows, width)]
     return parts
@@ -222,10 +225,11 @@ def _log_section(run: StoredRun) -> RenderableType:
     if not rows:
         return Group()
     node_width = max(len(row.node) for row in rows)
-    lines = [
-        unwrapped_line(f"{row.time:>10}  {row.node or '--':<{node_width}}  {row.text}", "" if row.node else "bold")
-        for row in rows
-    ]
+    lines = []
+    for row in rows:
+        node = row.node or "--"  # The row of a fault or a violation has none.
+        style = "" if row.node else "bold"
+        lines.append(unwrapped_line(f"{row.time:>10}  {node:<{node_width}}  {row.text}", style))
     if left_out:
         command = f"chaosctl report --transcript {run_argument(run)}"
         lines.append(unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))

@@ -34,14 +34,16 @@ MIN_DIAGRAM_ROWS = 13
 
 def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
     """Print the first screen. If a default plan or a broken variant has passed, it suggests the `longer_command`."""
-    summary, symbols = summary_of(run), symbols_for(console.encoding)
+    summary = summary_of(run)
+    symbols = symbols_for(console.encoding)
     width = min(console.width, parts.MAX_TEXT_WIDTH)
     is_pass = summary.verdict == "pass"
     may_hide_bug = run.experiment.system.broken or any(row.fault.adaptive for row in run.recording.faults)
 
     problems = problem_lines(run)
     if len(problems) > MAX_PROBLEMS:
-        problems[MAX_PROBLEMS - 1 :] = [f"The report has {len(problems) - MAX_PROBLEMS + 1} more problems."]
+        shown = problems[: MAX_PROBLEMS - 1]
+        problems = [*shown, f"The report has {len(problems) - len(shown)} more problems."]
     top = list(parts.opening(summary, symbols, width))
     if problems:
         top += ["", *(parts.paragraph_of(each, width, sign="!") for each in problems)]

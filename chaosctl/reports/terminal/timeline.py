@@ -79,9 +79,8 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[TimelineRow]:
     rows = [TimelineRow("availability", "".join(levels), kind="availability")]
     for label, side in sides.items():
         rows.append(TimelineRow(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
-    rows.append(
-        TimelineRow("outage", _bar(notable_outages(outages_of(run.recording).of_system), axis, symbols), kind="fault")
-    )
+    outages = notable_outages(outages_of(run.recording).of_system)
+    rows.append(TimelineRow("outage", _bar(outages, axis, symbols), kind="fault"))
     for label, occurrences in faults:
         rows.append(TimelineRow(label, _bar(occurrences, axis, symbols), kind="fault"))
     rows.append(TimelineRow("", ticks(axis), kind="axis"))

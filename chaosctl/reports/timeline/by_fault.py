@@ -122,13 +122,17 @@ class FaultTimeline(NamedTuple):
     @property
     def opened(self) -> list[FaultSummary]:
         """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
+        if len(self.shown) == 1:
+            return list(self.shown)
         first_loss = next((entry for entry in self.shown if entry.lost_count), None)
-        return [each for each in self.shown if each.is_blamed or each is first_loss or len(self.shown) == 1]
+        return [each for each in self.shown if each.is_blamed or each is first_loss]
 
     @property
     def folded(self) -> list[FaultSummary]:
-        """The first ones, if so many come before those that matter that a page would hide these below its fold."""
-        count = self.shown.index(self.opened[0]) - 1 if self.opened else 0
+        """The first entries, which a page collapses if they would push the opened ones off the screen."""
+        if not self.opened:
+            return []
+        count = self.shown.index(self.opened[0]) - 1  # The entry just before stays visible.
         return self.shown[:count] if count >= MIN_FOLDED else []
 
     def times_ns(self) -> list[int]:

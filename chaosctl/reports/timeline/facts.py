@@ -201,7 +201,8 @@ def _describe_end(start: FaultRow, active: Counter[tuple[str, str]], *, is_ours:
         verb = "restart" if fault.stops_node_as == "down" else "resume"
         if is_ours:
             return f"chaosctl {verb}s {name_nodes(freed)}{why}"
-        return f"{name_nodes(freed)} {verb}{'s' if len(freed) == 1 else ''}"
+        ending = "s" if len(freed) == 1 else ""
+        return f"{name_nodes(freed)} {verb}{ending}"
     subject = fault.noun_phrase(start.name)
     return f"chaosctl {fault.end_verb} {subject}{why}" if is_ours else f"{subject} {fault.end_verb}"
 
@@ -271,7 +272,8 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
         clients = clients_text(recording, outage.f, homes)
         at_least = "at least " if outage.is_open else ""
         yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_detail=True)
-        is_over = outage.end_ns == outage.at_most[1] and not outage.is_open
+        _, latest_end_ns = outage.at_most
+        is_over = outage.end_ns == latest_end_ns and not outage.is_open
         if homes:  # After a partition, the first answer may go to a client from the other side.
             is_over &= any((home, outage.end_ns) in answers for home in homes)
         if is_over and all(period.start_ns != outage.end_ns for period in periods):
@@ -297,7 +299,7 @@ def _lost_writes(run: StoredRun) -> Iterator[Fact]:
         return
     times_ns = sorted(write.time_ns for write in lost_writes(run.recording).writes)
     if times_ns:
-        count = f"{'at least ' if measured.is_lower_bound else ''}{len(times_ns)}"
+        count = f"at least {len(times_ns)}" if measured.is_lower_bound else str(len(times_ns))
         writes = "write that is" if len(times_ns) == 1 else "writes that are"
         text = f"clients make {count} {writes} later lost{_until(times_ns)}"
         yield Fact(times_ns[0], text, is_detail=True, is_summed_up=True)

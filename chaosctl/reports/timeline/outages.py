@@ -4,8 +4,8 @@ For example: "0.12 s for the majority, 1.00 s for the clients of n2".
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from heapq import nlargest
 from operator import attrgetter
+from typing import NamedTuple
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
@@ -21,6 +21,14 @@ from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.support.units import NS_PER_S
 
 MIN_UNTOLD_SHARE = 1 / 3
+"""An outage of some clients gets a line if other lines leave out more than this share of its operations."""
+
+
+class ListedOutage(NamedTuple):
+    """An outage, and the homes of the clients that it hit. Without homes, it hit all clients."""
+
+    gap: Gap
+    homes: Collection[str]
 
 
 def longest_outage_phrase(recording: Recording) -> str:
@@ -48,12 +56,14 @@ def further_outages(recording: Recording) -> Iterator[tuple[str, str]]:
         yield f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages"
 
     # Some clients: those that were cut off, or any that suffered for longer than all together.
-    for gap, homes in nlargest(1, _outages_of_few(recording), key=lambda each: each[0].seconds):
+    if of_few := _outages_of_few(recording):
+        gap, homes = max(of_few, key=lambda outage: outage.gap.seconds)
         if gap.seconds > longest_s or _cut_off_outages(recording):
             yield f"{outage_text(recording, [gap])} for the {clients_text(recording, gap.f, homes)}", ""
 
     # Some operations, if more of them failed than the longest outage has cost.
-    for period in nlargest(1, degraded_periods(recording), key=lambda each: len(each.unserved)):
+    if periods := degraded_periods(recording):
+        period = max(periods, key=lambda each: len(each.unserved))
         length_s = (period.end_ns - period.start_ns) / NS_PER_S
         if length_s * len(period.unserved) / period.due_count > longest_s:
             yield f"but only {share_text(recording, period)} served for {length_s:.2f} s", ""
@@ -81,9 +91,9 @@ def _spares_cut_off_clients(recording: Recording, longest: Gap | None) -> bool:
     return bool(overlapping_spans(cut_off, longest.span) if longest else cut_off)
 
 
-def _outages_of_few(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
+def _outages_of_few(recording: Recording) -> list[ListedOutage]:
     of_system = outages_of(recording).of_system
-    return [(gap, homes) for gap, homes in listed_outages(recording) if gap not in of_system]
+    return [outage for outage in listed_outages(recording) if outage.gap not in of_system]
 
 
 def _cut_off_outages(recording: Recording) -> list[Gap]:
@@ -97,40 +107,51 @@ def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
 
 
 @cached_per_recording
-def listed_outages(recording: Recording) -> list[tuple[Gap, Collection[str]]]:
-    """Return the outages that a timeline shows, each with the homes of its clients, or with none for all clients.
+def listed_outages(recording: Recording) -> list[ListedOutage]:
+    """Return the outages that a timeline shows.
 
     The clients of a side or a node get a line only if other lines leave out much of their failures.
     """
-    outages, phases = outages_of(recording), demand_of(recording).phases
-    listed: list[tuple[Gap, Collection[str]]] = []
+    outages = outages_of(recording)
+    phases = demand_of(recording).phases
+    listed: list[ListedOutage] = []
     for outage in notable_outages(outages.of_system):
         side = phases.side_of(outage.missed[0].home, outage.start_ns)
-        listed.append((outage, side.homes if side in outages.sides_that_go_on else ()))
+        listed.append(ListedOutage(outage, side.homes if side in outages.sides_that_go_on else ()))
 
-    told = {call.invoked.index for gap in outages.of_system if gap.seconds for call in gap.missed}
-    told |= {call.invoked.index for period in degraded_periods(recording) for call in period.unserved}
+    told: set[int] = set()  # The unserved operations that some line covers.
+    for gap in outages.of_system:
+        if gap.seconds:
+            told.update(call.invoked.index for call in gap.missed)
+    for period in degraded_periods(recording):
+        told.update(call.invoked.index for call in period.unserved)
+
     groups = [(side.homes, outages.of_side(side)) for side in phases.sides]
-    groups += [(homes, outages.of_clients(homes)) for homes in (frozenset([home]) for home in sorted(outages.homes))]
+    for home in sorted(outages.homes):
+        one_home = frozenset([home])
+        groups.append((one_home, outages.of_clients(one_home)))
     for homes, gaps in groups:
         for outage in notable_outages(gaps):
             missed = {call.invoked.index for call in outage.missed}
             if len(missed - told) > MIN_UNTOLD_SHARE * len(missed):
-                listed.append((outage, homes))
+                listed.append(ListedOutage(outage, homes))
                 told |= missed
     return listed
 
 
 def clients_text(recording: Recording, f: str, homes: Collection[str]) -> str:
     """Return "clients", "clients of n2" or '"write" operations at n2'."""
-    return f'"{f}" operations{_place(recording, "at", homes)}' if f else f"clients{_place(recording, 'of', homes)}"
+    if f:
+        return f'"{f}" operations' + _place(recording, "at", homes)
+    return "clients" + _place(recording, "of", homes)
 
 
 def share_text(recording: Recording, period: DegradedPeriod) -> str:
     """Return "40 % of operations", with their kind and their side if the period has those."""
     kind = f'"{period.f}" ' if period.f else ""
     percent = 100 * (period.due_count - len(period.unserved)) // period.due_count
-    return f"{percent} % of {kind}operations{_place(recording, 'at', period.side.homes if period.side else ())}"
+    homes = period.side.homes if period.side else ()
+    return f"{percent} % of {kind}operations{_place(recording, 'at', homes)}"
 
 
 def _place(recording: Recording, preposition: str, homes: Collection[str]) -> str:

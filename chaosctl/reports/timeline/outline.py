@@ -107,15 +107,15 @@ def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
             counts[key] += 1
             text = _arrow_text(step, is_repeat=counts[key] > 1)
             # The jitter of a backoff spreads the lost retries of several nodes over many rows, which all say the same.
-            is_detail = counts[key] > MAX_EQUAL_ARROWS or step.label == lost_label == lost_before
+            is_lost_again = step.label == lost_label == lost_before
+            is_detail = counts[key] > MAX_EQUAL_ARROWS or is_lost_again
             yield Line(row, text, Importance.DETAIL if is_detail else need)
         elif step.topic:
             subject = f"each of {_names(step.lifelines)}" if len(step.lifelines) > 1 else _names(step.lifelines)
             yield Line(row, f"{subject} {step.text}", need)
         else:  # Only facts have no topic.
-            yield Line(
-                row, step.text, Importance.DETAIL if (step.time_ns, step.text) in details else Importance.ESSENTIAL
-            )
+            is_detail = (step.time_ns, step.text) in details
+            yield Line(row, step.text, Importance.DETAIL if is_detail else Importance.ESSENTIAL)
 
 
 def _arrow_text(arrow: Arrow, *, is_repeat: bool) -> str:

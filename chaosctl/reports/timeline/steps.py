@@ -56,7 +56,8 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
 
 
 def step_row(recording: Recording, step: RecordedStep) -> StepRow:
-    start_ns, end_ns = step.faults[0].start_ns, max(fault.end_ns for fault in step.faults)
+    start_ns = step.faults[0].start_ns
+    end_ns = max(fault.end_ns for fault in step.faults)
     waited = f"{(step.end.time - end_ns) / NS_PER_S:.1f} s"
     failure = "old data stayed unreadable" if step.end.has_recovered else f"not recovered after {waited}"
     return StepRow(
@@ -77,7 +78,8 @@ def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: i
     calls = calls_between(recording, faults[0].start_ns, until_ns)
     results = results_text(calls) if recording.info.load.has_clients else ""
     down = outage_text(recording, outages_of(recording).of_faults(faults))
-    return join_nonempty("; ", down and f"down {down}", results, _leaders_text(recording, faults[-1], until_ns))
+    downtime = f"down {down}" if down else ""
+    return join_nonempty("; ", downtime, results, _leaders_text(recording, faults[-1], until_ns))
 
 
 def calls_between(recording: Recording, start_ns: int, until_ns: int) -> list[Call]:
@@ -103,7 +105,8 @@ def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> st
     if recording.info.load.has_clients and not failure:
         return ""
     new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
-    if successor := failure.successor if failure else next(new_terms, None):
+    successor = failure.successor if failure else next(new_terms, None)
+    if successor:
         text = f"{successor.node} led after {max(0, successor.start_ns - fault.start_ns) / NS_PER_S:.1f} s"
     else:
         text = "no new leader"
@@ -138,11 +141,14 @@ def _unreadable_since_ns(recording: Recording) -> int:
 def ineffective_faults(recording: Recording) -> dict[str, str]:
     """Return why faults of a stepwise run have tested nothing, by name, unless that leaves the verdict unknown."""
     info = recording.info
+    if not info.setup.is_stepwise:
+        return {}
     reasons = {}
-    for row in recording.faults if info.setup.is_stepwise else ():
+    for row in recording.faults:
+        had_no_effect = row.phase == "never" or (row.phase == "healed" and not row.touched)
         if row.met_no_traffic:
             reasons[row.name] = "chaosctl saw no traffic between these nodes"
-        elif info.setup.has_drawn_faults and (row.phase == "never" or (row.phase == "healed" and not row.touched)):
+        elif info.setup.has_drawn_faults and had_no_effect:
             reasons[row.name] = row.why or "it had no effect"
     return reasons
 

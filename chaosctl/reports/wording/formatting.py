@@ -168,7 +168,8 @@ def slice_label(name: str, *, has_quorum: bool) -> str:
 def format_ratio(ratio: float) -> str:
     """Format a new value relative to an old one: "+25 %", or from twice as much on, "35 times"."""
     if ratio >= 2:
-        return f"{format_number(float(f'{ratio:.2g}'))} times"
+        rounded = float(f"{ratio:.2g}")
+        return f"{format_number(rounded)} times"
     return f"{round(100 * (ratio - 1), 1):+zg} %"
 
 

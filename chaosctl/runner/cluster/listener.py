@@ -136,6 +136,13 @@ class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
     what: str = ""
 
 
+class NotReadyReport(msgspec.Struct, tag_field="type", tag="not_ready"):
+    """An adapter is about to exit, because its service was not ready within `start_timeout`."""
+
+    status: int = 0
+    """The HTTP status of the service's last answer, or 0 if it gave none."""
+
+
 class StepReport(msgspec.Struct, tag_field="type", tag="step_done"):
     """An adapter has run its programs with `once`, or its setup."""
 
@@ -169,6 +176,7 @@ _decode_report = msgspec.json.Decoder(
     | UnseenWritesReport
     | ShortFileReport
     | ProblemReport
+    | NotReadyReport
     | StepReport
     | ActionReport
     | ConnectionReport
@@ -219,13 +227,8 @@ class NodeListener:
                 self._on_event(node, report, envelope)
             case SyncReport():
                 self._on_sync(node, report)
-            case DelayedSyncReport():
-                member = self._members.by_name[node]
-                member.has_had_disk_error |= member.disk_fault == "active"
-                self._schedule.saw_disk_effect(node)
-            case DiskErrorReport():
-                self._members.by_name[node].has_had_disk_error = True
-                self._schedule.saw_disk_effect(node)
+            case DelayedSyncReport() | DiskErrorReport():
+                self._on_disk_effect(node, report)
             case WrongClockReport():
                 self._schedule.saw_wrong_clock(node, report.offset_ns)
             case DamageReport() if self._members.by_name[node].due_damages:
@@ -236,6 +239,8 @@ class NodeListener:
                 self._on_files(node, report)
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
+            case NotReadyReport():
+                self._members.by_name[node].not_ready_status = report.status
             case StepReport(step=step):
                 self._members.by_name[node].finished_steps.add(step)
             case ActionReport():
@@ -248,6 +253,12 @@ class NodeListener:
         began_ns = self._journal.now_ns() - (report.duration_ns or 0)
         if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
             self._lateness.saw_sync(node, report.late_ns)
+
+    def _on_disk_effect(self, node: str, report: DelayedSyncReport | DiskErrorReport) -> None:
+        member = self._members.by_name[node]
+        if isinstance(report, DiskErrorReport) or member.disk_fault == "active":
+            member.has_had_disk_error = True
+        self._schedule.saw_disk_effect(node)
 
     def _on_files(self, node: str, report: FileStepReport | ShortFileReport | UnseenWritesReport) -> None:
         if isinstance(report, ShortFileReport):

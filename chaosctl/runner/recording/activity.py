@@ -25,17 +25,20 @@ class Activity:
         """Enter a phase, whose length may be known in advance."""
         self._phase = phase
         self._awaited: str | Callable[[], str] = ""
-        self._since_ns, self._limit_ns = self._now_ns(), length_ns
+        self._since_ns = self._now_ns()
+        self._limit_ns = length_ns
 
     def begin_step(self, number: int, count: int | None, fault: str) -> None:
         """Enter a step. There is no `count` if the clock decides how many there are."""
-        self.begin(f"step {number}{f' of {count}' if count else ''}, {printable(fault)}")
+        step = f"step {number} of {count}" if count else f"step {number}"
+        self.begin(f"{step}, {printable(fault)}")
         self.on_step(self._phase)
 
     def wait_for(self, awaited: str | Callable[[], str], timeout_ns: int = 0) -> None:
         """Say what the phase now waits for, such as "a leader". A function gives a text that changes meanwhile."""
         self._awaited = awaited
-        self._since_ns, self._limit_ns = self._now_ns(), timeout_ns
+        self._since_ns = self._now_ns()
+        self._limit_ns = timeout_ns
 
     def show_work(self, text: str) -> None:
         """Show a step of `support/progress.py`, such as "Pulling redis", as a part of the phase."""
@@ -53,13 +56,21 @@ class Activity:
     def wait_text(self) -> str:
         """Return what the run waits for, and since when; "" if it waits for nothing."""
         awaited = self._awaited() if callable(self._awaited) else self._awaited
-        return awaited and f"{printable(awaited)}, {self._time_text('of at most')}"
+        if not awaited:
+            return ""
+        return f"{printable(awaited)}, {self._time_text('of at most')}"
 
     def text(self) -> str:
         wait = self.wait_text()
         return f"{self.phase_text()}: waiting for {wait}" if wait else self.phase_text()
 
     def _time_text(self, relation: str) -> str:
-        """Leave out a limit that has passed. Some waits start their timeout again whenever they make progress."""
-        elapsed_s, limit_s = (self._now_ns() - self._since_ns) // NS_PER_S, round(self._limit_ns / NS_PER_S, 1)
-        return f"{elapsed_s} {relation} {limit_s:g} s" if limit_s and elapsed_s <= limit_s else f"{elapsed_s} s"
+        """Return the elapsed time with its limit, such as "4 of at most 30 s".
+
+        A limit that has passed is left out, because some waits start their timeout again whenever they make progress.
+        """
+        elapsed_s = (self._now_ns() - self._since_ns) // NS_PER_S
+        limit_s = round(self._limit_ns / NS_PER_S, 1)
+        if limit_s and elapsed_s <= limit_s:
+            return f"{elapsed_s} {relation} {limit_s:g} s"
+        return f"{elapsed_s} s"

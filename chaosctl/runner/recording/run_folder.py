@@ -34,7 +34,7 @@ from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.subjects.subject import RuntimeName
 from chaosctl.support.error_messages import cannot_write, converting_errors
-from chaosctl.support.errors import USER_ERROR_PREFIX, ChaosctlError, RunError
+from chaosctl.support.errors import ChaosctlError, RunError, UserCodeError
 from chaosctl.support.text import printable
 
 MAX_STDERR_LINES = 5
@@ -95,7 +95,8 @@ class RunFolder:
     def write_findings(self, metrics: RunMetrics, verdict: VerdictDocument) -> None:
         """Write metrics.json and the verdict. An instance of a search leaves verdict.json to that search."""
         layout.write_json(self.path / layout.METRICS_FILE, metrics.as_json())
-        layout.write_json(self.path / (layout.INSTANCE_FILE if self.plan.is_instance else layout.VERDICT_FILE), verdict)
+        verdict_file = layout.INSTANCE_FILE if self.plan.is_instance else layout.VERDICT_FILE
+        layout.write_json(self.path / verdict_file, verdict)
 
     @contextmanager
     def saving_on_error(self, recorder: Recorder, status: RunStatus) -> Iterator[None]:
@@ -110,14 +111,14 @@ class RunFolder:
             if not isinstance(error, RunError):
                 raise
             lines = [str(error)]
-            is_in_users_code = USER_ERROR_PREFIX in str(error)
-            if not is_in_users_code:  # Otherwise each node's stderr would only repeat the error.
+            if not isinstance(error, UserCodeError):  # Otherwise each node's stderr would only repeat the error.
                 lines += self._quote_failed_nodes(status)
             lines.append(f"the incomplete run is in {self.path}")
             raise RunError("\n".join(lines)) from error
 
     def _run_json(self, status: RunStatus) -> dict[str, object]:
         info = self.plan.describe_run(status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)
+        real_time = {} if self.is_simulated else {"zero_ns": status.zero_ns}
         return {
             "format": layout.FORMAT_VERSION,
             "experiment": self.plan.experiment.name,
@@ -129,7 +130,7 @@ class RunFolder:
             "interrupted": status.interrupted,
             "declared": msgspec.to_builtins(flatten_info(info)),
             "problems": status.problems,
-            **({} if self.is_simulated else {"zero_ns": status.zero_ns}),
+            **real_time,
             "versions": {
                 "chaosctl": __version__,
                 "source": source_digest(),

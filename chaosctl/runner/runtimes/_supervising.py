@@ -235,8 +235,11 @@ class SupervisorLoop:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL)
             while self._unreaped_nodes:
-                signal_group(self._unreaped_nodes.popitem()[0], signal.SIGKILL)
-            if not (_reap_all() or pids) or time.monotonic() >= deadline:
+                node_pid, _ = self._unreaped_nodes.popitem()
+                signal_group(node_pid, signal.SIGKILL)
+            has_children = _reap_all()
+            are_all_gone = not has_children and not pids
+            if are_all_gone or time.monotonic() >= deadline:
                 return
             time.sleep(KILL_POLL_S)
 

@@ -28,7 +28,7 @@ EPOLL_ROUNDING_NS = NS_PER_MS
 WINDOW_S = 0.05
 """Time over which waits are added up. Several short waits delay an answer as much as a long one."""
 
-RESTLESS_SHARE = 0.9
+BUSY_SHARE = 0.9
 """A thread that runs or waits for a CPU for this share of the time does not catch up with its work."""
 
 MAX_LOAD = 2.3
@@ -41,7 +41,7 @@ SATURATION_WINDOWS = 8
 """Saturation must last for this many windows. An election, or a node that catches up, may use all CPUs for a moment."""
 
 MIN_STARVED_SHARE = 0.25
-"""A restless thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
+"""A busy thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
 
 MAX_WATCHED_THREADS = 4
 """Per process. To read the counters of hundreds of threads would itself delay the run."""
@@ -166,7 +166,8 @@ class DelayMonitor:
 
     def sample(self) -> None:
         """Record how long each thread has run and waited since the last sample."""
-        start_ns, self._last_sample_ns = self._last_sample_ns, self._now_ns()
+        start_ns = self._last_sample_ns
+        self._last_sample_ns = self._now_ns()
         real_ns = (self._last_sample_ns - start_ns) * self._slowdown
         by_thread = {}
         runner_ran_ns = 0
@@ -188,7 +189,7 @@ class DelayMonitor:
         """Record a thread's wait in one window. Its waits add up for as long as it does not catch up with its work."""
         delay_ns = round(used.waited_ns / self._slowdown)
         backlog_ns = self._backlog_ns_by_thread.pop(thread, 0)
-        never_rested = used.ran_ns + used.waited_ns > RESTLESS_SHARE * real_ns
+        never_rested = used.ran_ns + used.waited_ns > BUSY_SHARE * real_ns
         if self.sees_backlogs and never_rested and used.waited_ns > MIN_STARVED_SHARE * real_ns:
             delay_ns += backlog_ns
             self._backlog_ns_by_thread[thread] = delay_ns
@@ -208,7 +209,7 @@ class DelayMonitor:
                 wanted_ns[thread] += used.ran_ns + used.waited_ns
         runner_ran_ns = sum(window.runner_ran_ns for window in self._windows)
 
-        has_backlog = max(wanted_ns.values(), default=0) > RESTLESS_SHARE * one_core_ns
+        has_backlog = max(wanted_ns.values(), default=0) > BUSY_SHARE * one_core_ns
         is_own_load = ran_ns > OWN_SHARE * all_cores_ns or runner_ran_ns > OWN_SHARE * one_core_ns
         load = wanted_ns.total() / all_cores_ns
         if is_own_load and (has_backlog or load > MAX_LOAD):

@@ -21,6 +21,7 @@ from chaosctl.runner.runtimes.delays import DelayMonitor
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MIN_IDLE_WAKE_NS = 10 * NS_PER_MS
+"""Actions that are already cancelled wake us at most once in this time."""
 
 
 class Timers:
@@ -69,7 +70,10 @@ class Timers:
             self._drop_cancelled()
 
     def _drop_cancelled(self) -> None:
-        """Each answered request leaves a cancelled timeout. A few of them still wake us, and so show a stall."""
+        """Drop cancelled actions that are due soon, so that we do not wake for the timeout of each answered request.
+
+        Later ones stay, because waking for one now and then shows whether our process stalls.
+        """
         until_ns = self.now_ns() + MIN_IDLE_WAKE_NS
         while self._heap and self._heap[0].scheduled.action is None and self._heap[0].due_ns < until_ns:
             heapq.heappop(self._heap)

@@ -78,7 +78,7 @@ class VirtualClock:
 
     def call_soon(self, action: Callable[[], None]) -> None:
         """Call a function after the events that are due now. Mostly there are none, and it can skip the queue."""
-        if self._heap and self._heap[0][0] == self.now_ns:
+        if self._heap and self._heap[0][0] == self.now_ns:  # The time of the earliest event.
             self.call_at(self.now_ns, action)
         else:
             self.reactions.append(action)
@@ -94,7 +94,8 @@ class VirtualClock:
             if self.steps > MAX_STEPS_PER_INSTANT:
                 self._end_for_busy_loop()
             elif reactions:
-                reactions.popleft()()
+                reaction = reactions.popleft()
+                reaction()
             elif main.ready:
                 main.run()
                 if not main.tasks:

@@ -45,13 +45,13 @@ RECOVERY_MARGIN = 3
 
 
 class PatternDeployment(Deployment):
-    """Holds every node to serving again, or to refusing as a follower."""
+    """After a fault, every node must serve again, or refuse as a follower."""
 
     serving = MustServe.EVERY_NODE_OR_LEADER
 
 
 class AlwaysAnsweringDeployment(Deployment):
-    """Holds every node to serving again."""
+    """After a fault, every node must serve again."""
 
     serving = MustServe.EVERY_NODE
 
@@ -88,7 +88,10 @@ class PatternSubject(Subject):
         """The kind of real database server of each node that has one."""
         self.broker_sync = pattern.broker(system.options)
         """The sync policy of the real message broker, or None without one."""
-        self.backend_kinds = sorted({*self.databases.values(), *(["redis"] if self.broker_sync else [])})
+        backend_kinds: set[str] = set(self.databases.values())
+        if self.broker_sync:
+            backend_kinds.add("redis")
+        self.backend_kinds = sorted(backend_kinds)
         self.can_run_slower = not self.backend_kinds
         if "simulation" in experiment.expect.runtimes and not self.backend_kinds:
             self.default_runtime = "simulation"
@@ -166,13 +169,14 @@ class PatternSubject(Subject):
 
     def why_not_on_processes(self) -> str:
         expect = self.experiment.expect
-        if self.experiment.cpu is None:
-            problem = f"expect.runtimes: cannot run on processes: {expect.why}. Use `chaosctl run` with --simulate."
-            return "" if "processes" in expect.runtimes else problem
-        return (
-            "cpu: cannot run on processes, which use this machine's real processors. "
-            "Use `chaosctl run --simulate`, or remove [cpu]."
-        )
+        if self.experiment.cpu is not None:
+            return (
+                "cpu: cannot run on processes, which use this machine's real processors. "
+                "Use `chaosctl run --simulate`, or remove [cpu]."
+            )
+        if "processes" not in expect.runtimes:
+            return f"expect.runtimes: cannot run on processes: {expect.why}. Use `chaosctl run` with --simulate."
+        return ""
 
     def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
         node = Node(host, self.pattern, launch.settings)

@@ -221,9 +221,8 @@ class OrderWorkload(AuditedWorkload):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an order of `{ customer, item, price }`, or an audit of the step's node, which takes no value."""
-        if f == "buy" and not (
-            isinstance(value, dict) and set(value) == ORDER_FIELDS and _has_names_and_number(value, "price")
-        ):
+        is_order = isinstance(value, dict) and set(value) == ORDER_FIELDS
+        if f == "buy" and not (is_order and _has_names_and_number(value, "price")):
             raise ValueError('buy takes { customer = "c0", item = "i0", price = 10 }')
         if f == "audit" and value is not None:
             raise ValueError("an audit takes no value")
@@ -235,10 +234,13 @@ class OrderWorkload(AuditedWorkload):
         return {"type": "order", **invocation.value}
 
 
-def _has_names_and_number(value: dict[str, Any], number: str) -> bool:
-    return all(type(part) is (int if field == number else str) for field, part in value.items())
+def _has_names_and_number(value: dict[str, Any], number_field: str) -> bool:
+    """Return whether `number_field` holds an integer, and every other field a name."""
+    names = [part for field, part in value.items() if field != number_field]
+    return type(value[number_field]) is int and all(type(name) is str for name in names)
 
 
 def _rival_amounts(balance: int) -> tuple[int, int]:
     """Return two amounts of which a balance covers either, but not both. They differ, so checks can tell them apart."""
-    return balance // 10 or 1, balance
+    small_amount = (balance // 10) or 1
+    return small_amount, balance

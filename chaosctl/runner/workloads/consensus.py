@@ -75,7 +75,8 @@ class Consensus(Workload):
         return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        if not (isinstance(value, int | str) if f == "propose" else value is None):
+        is_valid = isinstance(value, int | str) if f == "propose" else value is None
+        if not is_valid:
             raise ValueError("a propose takes a value, a learn takes none")
         return Invocation(f, value)
 

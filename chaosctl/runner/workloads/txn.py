@@ -86,6 +86,7 @@ class _Transactions(Workload):
         return Invocation(f, parts)
 
     def script_value(self, f: str, value: Any) -> Any:
+        """Return the transaction without the values of its reads."""
         return [part[:2] if part[0] == "r" else part for part in value]
 
     def request(self, invocation: Invocation) -> Body:

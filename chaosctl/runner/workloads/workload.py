@@ -13,7 +13,7 @@ The *load* is the operations that `next` chooses. It ends with the grace period,
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import chain, cycle, zip_longest
+from itertools import cycle, zip_longest
 from random import Random
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -210,11 +210,16 @@ class Workload:
         """
         random = Random(0)
         fresh = type(self)(self.options, self.nodes, self.placement)  # `next` changes the state of a workload.
-        drawn = [each for client in range(SMALL_SCRIPT_DRAWS) if (each := fresh.next(client, random))]
-        first_written = next(filter(None, map(self.objects_written, drawn)), None)
-        writes = [each for each in drawn if self.objects_written(each) == first_written]
+        draws = [fresh.next(client, random) for client in range(SMALL_SCRIPT_DRAWS)]
+        drawn = [each for each in draws if each is not None]
         reads = [each for each in drawn if not self.objects_written(each)]
-        return self.spread(*filter(None, chain(*zip_longest(writes, reads))))[:SMALL_SCRIPT_LENGTH]
+        writes = [each for each in drawn if self.objects_written(each)]
+        conflicting = [each for each in writes if self.objects_written(each) == self.objects_written(writes[0])]
+
+        alternating: list[Invocation] = []
+        for write_and_read in zip_longest(conflicting, reads):
+            alternating += [each for each in write_and_read if each is not None]
+        return self.spread(*alternating)[:SMALL_SCRIPT_LENGTH]
 
     def objects_written(self, invocation: Invocation) -> list[Any]:
         """Return the keys that an operation may change. Two writes conflict if they share one."""
@@ -289,7 +294,8 @@ class Workload:
 
     def reads_of(self, invocation: Invocation) -> list[Invocation]:
         """Return a read of each key that an operation uses."""
-        return [read for key in self.keys_of(invocation) if (read := self.probe_key("read", key))]
+        reads = [self.probe_key("read", key) for key in self.keys_of(invocation)]
+        return [read for read in reads if read is not None]
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         """Return the operation to send after this one got an error or no answer, or None to give up."""

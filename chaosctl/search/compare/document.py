@@ -61,23 +61,24 @@ def as_range_document(search: RangeSearch, named_metrics: Sequence[str] = ()) ->
     values = []
     for number in sorted(search.tried):
         column = search.tried[number]
+        value = TriedValue(
+            text=search.values.text(number), number=number, outcome=search.outcome(number), column=None, rejection=""
+        )
         if isinstance(column, Column):
-            index, rejection = columns.index(column), ""
+            value["column"] = columns.index(column)
         else:
-            index, rejection = None, _reason(column)
-        text, outcome = search.values.text(number), search.outcome(number)
-        values.append(TriedValue(text=text, number=number, outcome=outcome, column=index, rejection=rejection))
-    passing = [list(row) for outcome, row in groupby(values, itemgetter("outcome")) if outcome == "pass"]
+            value["rejection"] = _reason(column)
+        values.append(value)
+    passing_ranges = [list(group) for outcome, group in groupby(values, itemgetter("outcome")) if outcome == "pass"]
+    threshold_count = len(columns[0].experiment.expect.thresholds)
 
     document = _summarize(search.comparison, named_metrics, is_rated=False)
     document["exit_code"] = int(search.exit_code)
     document["range"] = {
         "key": search.values.key,
-        "holds": [(row[0]["text"], row[-1]["text"]) for row in passing],
+        "holds": [(passing[0]["text"], passing[-1]["text"]) for passing in passing_ranges],
         "values": values,
-        "thresholds": [
-            _compare_threshold(each, columns) for each in range(len(columns[0].experiment.expect.thresholds))
-        ],
+        "thresholds": [_compare_threshold(position, columns) for position in range(threshold_count)],
         "command": "",
     }
     return document
@@ -209,7 +210,9 @@ def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThre
 
 def _judged_values(position: int, column: Column) -> Values:
     """Return the value by which each seed has judged the threshold at this position."""
-    measured, at_most, upper_bounds = {}, {}, []
+    measured = {}
+    at_most = {}
+    upper_bounds = []
     for seed, result in column.results.items():
         if not result.thresholds:
             continue
@@ -272,7 +275,7 @@ def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]], *,
 
 
 def _summarize_values(values: Values) -> ColumnValue | None:
-    """Return None if no seed has a value."""
+    """Return the median and the range over the seeds, or None if no seed has a value."""
     numbers = values.measured.values()
     if not numbers:
         return None
@@ -294,9 +297,9 @@ def _difference(reference: Values, other: Values, better: str) -> ColumnDifferen
     higher, lower = (other, reference) if difference > 0 else (reference, other)
 
     rating = ""
-    # A column is lower only if it would be so whatever its bounds hide.
-    # The test is two-sided, so each direction gets half of ALPHA.
+    # A column counts as lower only if it stays so even with infinity in place of each lower bound.
     is_lower = lower.highest_median < median(higher.measured.values())
+    # The test is two-sided, so each direction gets half of ALPHA.
     if better and is_lower and is_significantly_higher(higher.measured, lower.at_most, ALPHA / 2):
         direction = "higher" if difference > 0 else "lower"
         rating = "better" if direction == better else "worse"

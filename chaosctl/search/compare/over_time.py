@@ -22,6 +22,9 @@ from chaosctl.runner.result import RunResult
 MAX_WINDOWS = 60
 """With one character for each window, a series and its label fit a terminal of 80 columns."""
 
+ROUND_LENGTHS_NS: list[int] = [size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500)]
+"""The lengths that a window may have, shortest first."""
+
 
 class Timeline(msgspec.Struct):
     """One run over time."""
@@ -61,8 +64,7 @@ class Timeline(msgspec.Struct):
 
 def window_length_ns(end_ns: int) -> int:
     """Return a round length, because faults begin at round times, and an outage must not seem to precede its fault."""
-    lengths_ns: Iterator[int] = (size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500))
-    return next(length_ns for length_ns in lengths_ns if end_ns <= MAX_WINDOWS * length_ns)
+    return next(length_ns for length_ns in ROUND_LENGTHS_NS if end_ns <= MAX_WINDOWS * length_ns)
 
 
 def mean_series(runs: Sequence[Timeline], length_ns: int) -> Iterator[Series]:
@@ -117,7 +119,9 @@ def _anomaly_series(runs: Sequence[Timeline], end_ns: int, length_ns: int) -> It
 
 
 def _overlap(one: Span, other: Span) -> bool:
-    return one[0] < other[1] and other[0] < one[1]
+    start_ns, end_ns = one
+    other_start_ns, other_end_ns = other
+    return start_ns < other_end_ns and other_start_ns < end_ns
 
 
 def _mean(values: Sequence[float]) -> float | None:

@@ -4,8 +4,9 @@
 that the original failed. Built-in patterns are simulated once per proposal. A real system may fail only sometimes, so a
 majority of several runs must fail, and further runs confirm the final result.
 
-Chance resists shrinking: without one operation, the dice fall elsewhere. So in simulation we also try to replace the
-random workload with a *script*, a fixed list of operations, and random faults with those of `single_messages.py`.
+Random choices hinder shrinking, because removing one operation changes all later draws. So in simulation we also try to
+replace the random workload with a *script*, a fixed list of operations, and random faults with those of
+`single_messages.py`.
 A *storm*, a run with many faults, gets those of `single_faults.py` instead: it has too many messages to list them.
 """
 
@@ -99,8 +100,11 @@ def write_file(result: ShrinkResult, results_folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
     checks = ", ".join(sorted(result.violated))
-    found = "shrink, which stopped early: an" if result.is_cut_short else "shrink: the smallest"
-    description = f"Found by {found} experiment that still fails {checks}. {as_sentence(result.why)}"
+    if result.is_cut_short:
+        found = "Found by shrink, which stopped early: an experiment"
+    else:
+        found = "Found by shrink: the smallest experiment"
+    description = f"{found} that still fails {checks}. {as_sentence(result.why)}"
     write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path
 
@@ -244,7 +248,8 @@ class _Shrinker:
         summaries = [_run(_plan(result.experiment), is_simulated=self._is_simulated) for _ in range(runs)]
         failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
-            result.why, result.evidence = failures[0].why, failures[0].evidence
+            result.why = failures[0].why
+            result.evidence = failures[0].evidence
         result.confirmed = None if self._is_simulated else len(failures)
 
 

@@ -78,8 +78,10 @@ class Reduction:
     """
 
     def __init__(self, experiment: Experiment, fails: Callable[[Experiment], bool]) -> None:
-        # Write a default rate out, so that it can be lowered, and does not rise when the network becomes faster.
-        self.smallest = _with_value(experiment, ("workload", "rate"), rate) if (rate := experiment.rate) else experiment
+        self.smallest = experiment
+        if experiment.rate:
+            # Write a default rate out, so that it can be lowered, and does not rise when the network becomes faster.
+            self.smallest = _with_value(experiment, ("workload", "rate"), experiment.rate)
         self.removed: dict[str, list[str]] = {}
         self.lowered: dict[str, ValueChange] = {}
         self._fails = fails
@@ -106,26 +108,25 @@ class Reduction:
         for path in KEYS_TO_RESET:
             if _value_at(self.smallest, path) is not None:
                 table = _value_at(self.smallest, path[:-1])
-                self._try_value(path, type(table).model_fields[path[-1]].get_default())
+                default = type(table).model_fields[path[-1]].get_default()
+                self._try_value(path, default)
 
     def shorten(self) -> None:
         """Lower only the duration."""
-        self._lower(("duration",), MINIMUM_BY_KEY["duration",])
+        self._lower(("duration",), MINIMUM_BY_KEY[("duration",)])
 
     def cut_tail(self) -> None:
         """End the run sooner, without its later faults and operations. All that comes before stays the same."""
         passing_s = 0.0
         while (middle_s := _midpoint(passing_s, self.smallest.duration, passing_s)) is not None:
             shorter = self.smallest
-            late: dict[KeyPath, list[Any]] = {
-                ("faults",): [fault for fault in shorter.faults if fault.at and fault.at.high >= middle_s],
-                SCRIPT_PATH: [step for step in shorter.workload.script[1:] if step.at and step.at >= middle_s],
-            }
+            late = _entries_from(shorter, middle_s)
             for path, entries in late.items():
-                shorter = _with_value(shorter, path, [each for each in _value_at(shorter, path) if each not in entries])
+                remaining = [each for each in _value_at(shorter, path) if each not in entries]
+                shorter = _with_value(shorter, path, remaining)
             if self._try_value(("duration",), middle_s, shorter):
-                for path in filter(late.get, late):
-                    self.removed.setdefault(str(path[-1]), []).extend(map(_value_text, late[path]))
+                for path, entries in late.items():
+                    self._note_removed(path, entries)
             else:
                 passing_s = middle_s
 
@@ -167,7 +168,7 @@ class Reduction:
                 is_empty_script = path == SCRIPT_PATH and not remaining  # That would mean a generated workload.
                 if not is_empty_script and self._fails(smaller):
                     self.smallest = smaller
-                    self.removed.setdefault(str(path[-1]), []).extend(map(_value_text, chunk))
+                    self._note_removed(path, chunk)
                 else:
                     start += size
             size //= 2
@@ -210,6 +211,12 @@ class Reduction:
         self.smallest = smaller
         return True
 
+    def _note_removed(self, path: KeyPath, entries: list[Any]) -> None:
+        """Note for the report that a list has lost these entries."""
+        list_name = str(path[-1])
+        for entry in entries:
+            self.removed.setdefault(list_name, []).append(_value_text(entry))
+
     def _note_change(self, path: KeyPath, value: object) -> None:
         """Note for the report that a key of `smallest` is about to get this value."""
         before = _value_at(self.smallest, path)
@@ -224,9 +231,19 @@ class Reduction:
 
 def _top_level_tables(experiment: Experiment) -> list[KeyPath]:
     """Return the paths of lists such as `[[faults]]`, which say what happens in a run."""
-    return [
-        (key,) for key, value in experiment if isinstance(value, list) and value and isinstance(value[0], TableModel)
-    ]
+    paths: list[KeyPath] = []
+    for key, value in experiment:
+        if isinstance(value, list) and value and isinstance(value[0], TableModel):
+            paths.append((key,))
+    return paths
+
+
+def _entries_from(experiment: Experiment, time_s: float) -> dict[KeyPath, list[Any]]:
+    """Return the faults and the steps of the script that may begin at this time or later, by the path of their list."""
+    faults = [fault for fault in experiment.faults if fault.at and fault.at.high >= time_s]
+    removable_steps = experiment.workload.script[1:]  # An empty script would mean a generated workload.
+    steps = [step for step in removable_steps if step.at and step.at >= time_s]
+    return {("faults",): faults, SCRIPT_PATH: steps}
 
 
 def _value_at(table: Any, path: KeyPath) -> Any:
@@ -270,7 +287,9 @@ def _midpoint(passing: float, failing: float, value: Range | float) -> float | N
 def _key_text(path: KeyPath, experiment: Experiment) -> str:
     """Return a dotted key, with a fault's name in place of its index."""
     if path[0] == "faults":
-        path = (fault_names(experiment.faults)[int(path[1])], *path[2:])
+        _, index, *keys = path
+        fault_name = fault_names(experiment.faults)[int(index)]
+        path = (fault_name, *keys)
     return ".".join(map(str, path))
 
 

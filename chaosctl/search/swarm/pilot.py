@@ -27,6 +27,10 @@ MIN_PACE_S = 0.05
 
 PARTITIONS = 3
 
+MAX_RATE = 10
+MAX_REQUESTS_PER_PARTITION = 20
+"""A slow protocol has long partitions, so it gets fewer requests per second."""
+
 
 class Pilot(NamedTuple):
     """What the pilot has shown."""
@@ -46,14 +50,15 @@ def pilot_of(experiment_toml: str) -> Pilot:
     recovery_ms = round(1000 * subject.default_grace_s)
     leader_event, _ = subject.leader_events()
     target = "leader" if leader_event else "random"
+    # Each partition lasts as long as the pattern needs to recover, after half that time without one.
     times = {"at": f"{recovery_ms // 2}ms", "every": f"{3 * recovery_ms // 2}ms", "duration": f"{recovery_ms}ms"}
-    faults = [{"kind": "partition", "shape": "isolate", "target": target, **times}] if subject.nodes[1:] else []
+    faults = [{"kind": "partition", "shape": "isolate", "target": target, **times}] if len(subject.nodes) > 1 else []
     duration = f"{PARTITIONS * 3 * recovery_ms // 2}ms"
     settings = {
         "faults": faults,
         "duration": duration,
         "grace": "0s",
-        "workload.rate": min(10, 20 / subject.default_grace_s),
+        "workload.rate": min(MAX_RATE, MAX_REQUESTS_PER_PARTITION / subject.default_grace_s),
         "workload.stages": [],
         "expect": {},
         "highlight": [],
@@ -67,7 +72,8 @@ def pilot_of(experiment_toml: str) -> Pilot:
     timeouts_s = [each for each in subject.timeouts.timeouts_s if each < subject.default_grace_s]
     pace_s = median(takeovers_s or timeouts_s or [default_s])
     events = sorted({row.event for row in recording.events if row.role != RUNNER})
-    return Pilot(max(MIN_PACE_S, pace_s), bool(takeovers_s), dict(sorted(plan.subject.passed_points().items())), events)
+    points = dict(sorted(plan.subject.passed_points().items()))
+    return Pilot(pace_s=max(MIN_PACE_S, pace_s), is_pace_measured=bool(takeovers_s), points=points, events=events)
 
 
 def _takeovers_s(recording: Recording) -> list[float]:

@@ -55,13 +55,13 @@ HEAD_START_ROUNDS = 100
 RANDOM_RUNS = 200
 
 MAX_EXHAUSTIVE_OPERATIONS = 3
-"""Of a workload's own script. These are two writes and a read.
+"""How many operations of a workload's own script are searched: two writes and a read.
 
 Each smaller number has growing bounds too, and a share of the time, because it gets to more timers and crashes.
 """
 
 MAX_FRUITLESS_TIMERS = 6
-"""If so many give no check anything to compare, the operations are too few, as is a write that nobody reads."""
+"""A search ends if no check compares anything even with this many timers. It lacks operations, such as a read."""
 
 AUDITS_PER_NODE = 10
 SEEDS_TO_CONFIRM = 30
@@ -69,7 +69,7 @@ SEEDS_TO_CONFIRM = 30
 
 MAX_UNCONFIRMED = 10
 MAX_COUNTEREXAMPLES = 20
-"""How many are shortened. Each shrinks only to a minimum of its own."""
+"""How many are shortened. One is not enough, because each shrinks only to a local minimum."""
 
 ROUNDS_FOR_A_SHORTER_ONE = 600
 """After a first counterexample or a failed seed, the exhaustive search goes on for this long."""
@@ -116,7 +116,7 @@ class Verification:
         self._exhaustive_work: deque[Work[None]] = deque()
         self._searches: dict[int, ExhaustiveSearch] = {}
         self._earlier_state_count = 0
-        self._offers: Counter[int] = Counter()
+        self._offers: Counter[int] = Counter()  # How many counterexamples were shortened, by their score.
         self._unconfirmed_count = 0
         self._deadline = 0.0
 
@@ -175,8 +175,11 @@ class Verification:
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
         """Advance the exhaustive search and the seeds, until the exhaustive search has nothing more to do."""
         scope = self.scope
-        counts = range(1, min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS) + 1)
-        self._exhaustive_work += map(self._grow, [len(scope.requests)] if scope.is_script_fixed else counts or [0])
+        if scope.is_script_fixed or not scope.requests:
+            self._exhaustive_work.append(self._grow(len(scope.requests)))
+        else:
+            most_operations = min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS)
+            self._exhaustive_work.extend(self._grow(operations) for operations in range(1, most_operations + 1))
         if scope.plan.experiment.workload.script and not scope.has_named_bounds:
             self._exhaustive_work.append(self._try_random_runs())
         process = psutil.Process()
@@ -228,11 +231,15 @@ class Verification:
                 self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
             # If the protocol has not got far enough for any check, it waits for a timer, and faults would not help.
             needs_timer = scope.own_checks.isdisjoint(search.passed) and bounds.timers < scope.limits.timers
-            if needs_timer and (operations, bounds) == (1, Bounds()) and not scope.is_script_fixed:
-                self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
-            if needs_timer and bounds.timers == MAX_FRUITLESS_TIMERS and not scope.is_script_fixed:
-                return
-            bounds = bounds._replace(timers=bounds.timers + 1) if needs_timer else bounds.grown(scope.limits)
+            if not needs_timer:
+                bounds = bounds.grown(scope.limits)
+                continue
+            if not scope.is_script_fixed:
+                if operations == 1 and bounds == Bounds():
+                    self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
+                if bounds.timers == MAX_FRUITLESS_TIMERS:
+                    return
+            bounds = bounds._replace(timers=bounds.timers + 1)
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
         """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""
@@ -277,7 +284,13 @@ class Verification:
     # The counterexample. The best one violates most of the checks in `expect.violates`, and then is the shortest.
 
     def _score(self, violated: frozenset[str]) -> int:
-        return len(self._wanted & violated) + bool(violated)
+        """Return 0 without a violation, and otherwise 1 plus the number of expected checks that are violated."""
+        if not violated:
+            return 0
+        return 1 + len(self._wanted & violated)
+
+    def _best_first(self, run: JudgedRun) -> tuple[int, tuple[int, int]]:
+        return -self._score(run.violated), run.size
 
     def _is_of_interest(self, violated: frozenset[str]) -> bool:
         score = self._score(violated)
@@ -290,8 +303,8 @@ class Verification:
         self._offers[self._score(suspected)] += 1
         score = self._score(found.violated)
         for run in shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):
-            rivals = [self.counterexample or run, run]
-            self.counterexample = min(rivals, key=lambda each: (-self._score(each.violated), each.size))
+            if self.counterexample is None or self._best_first(run) < self._best_first(self.counterexample):
+                self.counterexample = run
             if time.monotonic() > self._deadline + SHRINK_OVERTIME_S:
                 return
 

@@ -3,7 +3,6 @@
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,7 +19,7 @@ from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
 from chaosctl.search.verify.exhaustive import Trace
 from chaosctl.search.verify.live import LiveRun, delivery_of
-from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, StateSpace
+from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, StateSpace, with_following
 from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import BoundedSystem
 
@@ -62,31 +61,39 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
     for first_state, inputs in path:
         state = first_state
         passed: list[str] = []  # The points of the last step.
-        for position, (taken, following) in enumerate(pairwise((*inputs, 0))):
-            if taken <= FIRST_POINT:
+        for position, (taken, following) in enumerate(with_following(inputs)):
+            if taken <= FIRST_POINT:  # It was handled with the input before it.
                 continue
             syncs = 0
-            if taken >= 0:
+            if taken >= 0:  # A message.
                 arrivals[taken] += 1
-                step = deliveries[taken][: arrivals[taken]][-1]
+                # Each arrival takes the next of the equal messages. Any further one duplicates the last.
+                nth_copy = min(arrivals[taken], len(deliveries[taken])) - 1
+                step = deliveries[taken][nth_copy]
             elif taken == RESTART:
-                step, passed = Step(state.node, "crash"), []
+                step = Step(state.node, "crash")
+                passed = []
             elif taken == SYNC and position == 0:
                 step = Step(state.node, "sync")
-            elif taken == SYNC:
+            elif taken == SYNC:  # A quick sync belongs to the step that began it.
                 step = steps.pop()
                 syncs = (step.syncs or 0) + 1
             else:
                 *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
                 step = Step(state.node, "timer", function, nth=earlier.count(function))
 
-            state, messages, _, _, points, _ = state.reactions[taken]
-            if following <= FIRST_POINT:
-                points = points[: FIRST_POINT - following + 1]
-            passed += [point.name for point in points]
-            if following <= FIRST_POINT:
-                messages = messages[: points[-1].message_count]
-                step = msgspec.structs.replace(step, crash_at=passed[-1], crash_pass=passed.count(passed[-1]))
+            reaction = state.reactions[taken]
+            state = reaction.after
+            if following <= FIRST_POINT:  # A crash cuts the reaction off at that point.
+                points = reaction.points[: FIRST_POINT - following + 1]
+                crash_point = points[-1]
+                passed += [point.name for point in points]
+                messages = reaction.messages[: crash_point.message_count]
+                crash_pass = passed.count(crash_point.name)
+                step = msgspec.structs.replace(step, crash_at=crash_point.name, crash_pass=crash_pass)
+            else:
+                passed += [point.name for point in reaction.points]
+                messages = reaction.messages
             steps.append(msgspec.structs.replace(step, syncs=syncs))
             note_sent(messages)
     return steps[len(model.scope.nodes) :]  # A live run begins with nodes that have started.
@@ -99,12 +106,14 @@ def shrinking(
     size_before = None
     while run.size != size_before:
         size_before = run.size
-        length = len(run.steps)
-        while length := length // 2:
+        length = len(run.steps) // 2
+        while length > 0:  # Leave out each half, then each quarter, and so on.
             for start in reversed(range(0, len(run.steps), length)):
                 attempt = play(run.seed, run.steps[:start] + run.steps[start + length :])
-                run = attempt if is_as_bad(attempt) and attempt.size < run.size else run
+                if is_as_bad(attempt) and attempt.size < run.size:
+                    run = attempt
                 yield run
+            length //= 2
         if run.size != size_before:
             continue
         for steps in _finer_changes(run.steps):
@@ -147,6 +156,7 @@ def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: P
 
 
 def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
+    """Yield the steps without one slow sync or crash at a point, and then without each pair of steps."""
     for number, step in enumerate(steps):
         if step.syncs is not None or step.crash_at:
             yield [*steps[:number], msgspec.structs.replace(step, syncs=None, crash_at=""), *steps[number + 1 :]]

@@ -66,7 +66,9 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
     finished = _reported_bounds(search)
     compared = _compared_checks(search, finished)
 
-    found, swarm, seed = search.counterexample, None, None
+    found = search.counterexample
+    swarm = None
+    seed = None
     if search.seeds:
         seed = search.seeds.failure
         search.seeds.sweep.is_interrupted = search.is_interrupted
@@ -195,8 +197,11 @@ def _as_table(scope: BoundedSystem, finished: Finished) -> str:
 def _best_passing_bounds(scope: BoundedSystem, finished: list[Finished], compared: list[str]) -> Finished | None:
     """Return the bounds that leave out the least, of those that pass if the file names them. None if none would."""
     must_fail = set(scope.plan.experiment.expect.violates)
-    passing = [each for each in finished if scope.own_checks.intersection(compared, each.compared)]
-    passing = [each for each in passing if must_fail <= each.compared.intersection(compared)]
+    passing = []
+    for bounds in finished:
+        checks = bounds.compared.intersection(compared)
+        if checks & scope.own_checks and must_fail <= checks:
+            passing.append(bounds)
     return min(passing, key=lambda each: (len(_left_out(scope, each)), -each.operations), default=None)
 
 
@@ -211,7 +216,7 @@ def _left_out(scope: BoundedSystem, finished: Finished) -> list[str]:
 
 
 def _why_seeds_are_in_doubt(search: Verification) -> str:
-    """Return what a seed without a verdict may hide, or "". One that only tested nothing hides nothing."""
+    """Return why a seed without a verdict may have met a bug, or "". A seed that tested nothing does not count."""
     if search.seeds is None:
         return ""
     sweep = search.seeds.sweep
@@ -263,10 +268,10 @@ def _why_no_pass(search: Verification, passing: Finished | None, compared: list[
         if left_out := _left_out(scope, best):
             why += f" The best bounds that it has finished allow {' and '.join(left_out)}."
 
-    counts = {"state": search.state_count}
+    work = f"{search.state_count:,} {plural(search.state_count, 'state')}"
     if search.seeds:
-        counts["seed"] = len(search.seeds.sweep.results)
-    work = " and ".join(f"{count:,} {plural(count, noun)}" for noun, count in counts.items())
+        seed_count = len(search.seeds.sweep.results)
+        work += f" and {seed_count:,} {plural(seed_count, 'seed')}"
     return f"No bug was found in {work}. {why}"
 
 
@@ -300,6 +305,7 @@ def _why_undecided(search: Verification, name: str) -> str:
 
 
 def _held_fixed(search: Verification) -> Iterator[str]:
+    """Yield a sentence for each thing that the search did not vary."""
     scope = search.scope
     if search.model.draws_numbers:
         yield "Only one value of each random draw was tried, so a bug that needs another may be missed."

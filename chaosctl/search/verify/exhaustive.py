@@ -51,7 +51,12 @@ CANDIDATES_PER_TURN = 100
 Cost = int
 """An amount of each of the four `Bounds`, one in each byte, so that one operation adds or compares all four."""
 
-TIMER, CRASH, DUPLICATE, SLOW_SYNC = 1, 1 << 8, 1 << 16, 1 << 24
+TIMER = 1
+CRASH = 1 << 8
+DUPLICATE = 1 << 16
+SLOW_SYNC = 1 << 24
+
+_CRASH_AND_SLOW_SYNC_BYTES = 0xFF * CRASH + 0xFF * SLOW_SYNC
 _HIGH_BITS = 0x80808080
 
 
@@ -136,6 +141,7 @@ class Memo:
         self._is_in_node_order = cache(self.reads[Timing.NODE_ORDER].includes)
         self._move_bits: dict[tuple[int, tuple[NodeObservation, ...], int], int] = {}
         self._sequences: dict[tuple[int, int, NodeObservation], int] = {}
+        # By state and budget: the messages that were tried so far, and the transitions that were found.
         self._transitions: dict[tuple[NodeState, Cost], tuple[int, list[Transition]]] = {}
 
     @property
@@ -150,32 +156,42 @@ class Memo:
                 global_order = self._number_of(global_order, node, observation)
             if self._is_in_node_order(observation):
                 node_orders[node] = self._number_of(node_orders[node], node, observation)
-        copy = 0
-        while moves >> (bit := self._move_bits.setdefault((node, observations, copy), len(self._move_bits))) & 1:
-            copy += 1
-        return (moves | 1 << bit, global_order, *node_orders)
+        # A run may have the same move several times, so each repetition gets a bit of its own.
+        repetition = 0
+        while True:
+            bit = 1 << self._move_bits.setdefault((node, observations, repetition), len(self._move_bits))
+            if not moves & bit:
+                return (moves | bit, global_order, *node_orders)
+            repetition += 1
 
     def transitions(self, state: NodeState, inbox: int, budget: Cost) -> Work[list[Transition]]:
         """Return all that a node can do with these messages. The list may have more, for other messages or budgets."""
-        budget &= 0xFF * (CRASH + SLOW_SYNC)  # Only these two decide which code must run.
+        budget &= _CRASH_AND_SLOW_SYNC_BYTES  # Only these two decide which code must run.
         key = state, budget
         if key not in self._transitions:
             inputs = [FIRST_TIMER - number for number in range(len(state.timers))]
-            inputs += [SYNC] if state.is_syncing else []
-            inputs += [RESTART] if _fits(CRASH, budget) else []
-            self._transitions[key] = 0, [each for taken in inputs for each in self._with_effect(state, taken, budget)]
+            if state.is_syncing:
+                inputs.append(SYNC)
+            if _fits(CRASH, budget):
+                inputs.append(RESTART)
+            without_messages = [each for taken in inputs for each in self._with_effect(state, taken, budget)]
+            self._transitions[key] = 0, without_messages
             yield
-        while untried := inbox & ~self._transitions[key][0]:
-            number = (untried & -untried).bit_length() - 1
+        while True:
+            tried, transitions = self._transitions[key]  # Read it again: other searches add to it while we pause.
+            untried = inbox & ~tried
+            if not untried:
+                return transitions
+            lowest_bit = untried & -untried
+            number = lowest_bit.bit_length() - 1
             is_new = number not in state.reactions
-            tried, transitions = self._transitions[key]
-            self._transitions[key] = tried | 1 << number, [*transitions, *self._with_effect(state, number, budget)]
+            self._transitions[key] = tried | lowest_bit, [*transitions, *self._with_effect(state, number, budget)]
             if is_new:
                 yield
-        return self._transitions[key][1]
 
     def start_of(self, node: str) -> Transition:
-        return next(self._endings(Transition((), 0, self.unstarted[node], 0, (), 0), RESTART, budget=0))
+        nothing_yet = Transition(inputs=(), message=0, after=self.unstarted[node], sent=0, observations=(), cost=0)
+        return next(self._endings(nothing_yet, RESTART, budget=0))
 
     def _number_of(self, before: int, node: int, observation: NodeObservation) -> int:
         """Return the number of the sequence that consists of the one `before`, and then this observation."""
@@ -183,19 +199,19 @@ class Memo:
 
     def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Yield the transitions that begin with an input, except for one that does nothing at all."""
-        if taken >= 0 and not state.order.may_arrive(self.model.messages[taken].position):
+        is_message = taken >= 0
+        if is_message and not state.order.may_arrive(self.model.messages[taken].position):
             return
         if self.model.scope.table.reductions and self.model.react(state, taken).only_ends_a_task:
             return
-        nothing_yet = Transition((), 1 << taken if taken >= 0 else 0, state, 0, (), CRASH if taken == RESTART else 0)
+        is_request = is_message and taken < len(self.model.scope.requests)
+        message = 1 << taken if is_message else 0
+        cost = CRASH if taken == RESTART else 0
+        nothing_yet = Transition((), message, state, sent=0, observations=(), cost=cost)
         for transition in self._endings(nothing_yet, taken, budget):
             if transition.after is not state or transition.observations:
                 yield transition._replace(cost=transition.cost + TIMER) if taken <= FIRST_TIMER else transition
-            elif (
-                transition.sent
-                or 0 <= taken < len(self.model.scope.requests)
-                or (state.variables and passing_variables(state, transition.inputs))
-            ):
+            elif transition.sent or is_request or (state.variables and passing_variables(state, transition.inputs)):
                 yield transition
 
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
@@ -226,7 +242,8 @@ class Memo:
         reaction = self.model.react(so_far.after, taken)
         later_count = len(done.observations)
         for number, (_, message_count, observation_count) in reversed(list(enumerate(reaction.points))):
-            messages, observations = reaction.messages[:message_count], reaction.observations[:observation_count]
+            messages = reaction.messages[:message_count]
+            observations = reaction.observations[:observation_count]
             part = self._with_output(so_far, (taken, FIRST_POINT - number), reaction.after, messages, observations)
             has_effect = taken == SYNC or messages or len(part.observations) > len(so_far.observations)
             if has_effect and len(part.observations) < later_count:
@@ -241,15 +258,14 @@ class Memo:
         messages: tuple[int, ...],
         observations: tuple[NodeObservation, ...],
     ) -> Transition:
+        """Return the transition extended by these inputs, with their messages and the observations that matter."""
+        sent = so_far.sent
+        for number in messages:
+            sent |= 1 << number
         reads = self.reads[Timing.NO_ORDER]
+        visible = [each for each in observations if each.kind == "crash" or reads.includes(each)]
         return so_far._replace(
-            inputs=(*so_far.inputs, *inputs),
-            after=after,
-            sent=so_far.sent | sum({1 << number for number in messages}),
-            observations=(
-                *so_far.observations,
-                *(each for each in observations if each.kind == "crash" or reads.includes(each)),
-            ),
+            inputs=(*so_far.inputs, *inputs), after=after, sent=sent, observations=(*so_far.observations, *visible)
         )
 
 
@@ -267,13 +283,15 @@ class ExhaustiveSearch:
         self._model = memo.model
         self._nodes = memo.model.scope.nodes
         self._clients = list(memo.model.scope.requests)
-        self._requests = (1 << operations) - 1
+        self._requests = (1 << operations) - 1  # As a set of messages, of which the requests are the first.
         self._reduces = memo.model.scope.table.reductions
         self._starts = [memo.start_of(node) for node in self._nodes]
         self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[TransitionGroup]] = {}
-        self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}
+        self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}  # Equal sets share their memory.
         self._affordable = cache(_affordable)
+        # By level: for equal messages and history, the list of the states that no other one covers.
         self._levels: defaultdict[int, dict[object, list[State]]] = defaultdict(dict)
+        # By level: the states to visit, each with its list in `_levels`.
         self._queues: defaultdict[int, list[tuple[State, list[State]]]] = defaultdict(list)
 
     def run(self, on_violation: Callable[[frozenset[str], Work[Trace]], Work[None]]) -> Work[bool]:
@@ -285,7 +303,7 @@ class ExhaustiveSearch:
         while self._queues:
             level = min(self._queues)
             for state, uncovered in self._queues[level]:
-                if not any(state is each for each in uncovered):
+                if not any(state is each for each in uncovered):  # A later state has covered it.
                     continue
                 violated = yield from self._violated_in(state)
                 if self._memo.is_stale:
@@ -301,7 +319,8 @@ class ExhaustiveSearch:
         return not self._memo.is_stale
 
     def _first_state(self) -> State:
-        sent, history = self._requests, (0,) * (len(self._nodes) + 2)
+        sent = self._requests
+        history = (0,) * (2 + len(self._nodes))  # Each part of a `History` is empty.
         for node, start in enumerate(self._starts):
             sent |= start.sent
             history = self._memo.extended(history, node, start.observations)
@@ -312,13 +331,16 @@ class ExhaustiveSearch:
         """Queue a state unless a known one covers it, and drop the known ones that it covers."""
         key: tuple[object, ...] = state.sent, state.history
         if not self._reduces:  # As for other model checkers, states that differ in the order of a set count as one.
-            key += tuple(node_state.key[:VALUE_BYTES] for ((node_state, _, _),) in state.candidates)
+            for [(node_state, _, _)] in state.candidates:  # Without reductions, each node has only one candidate.
+                key += (node_state.key[:VALUE_BYTES],)
         uncovered = self._levels[level].setdefault(key, [])
-        self.state_count += not uncovered
+        if not uncovered:
+            self.state_count += 1
         for known in uncovered:
             if known.covers(state):
                 return
-        uncovered[:] = [*(known for known in uncovered if not state.covers(known)), state]
+        uncovered[:] = [known for known in uncovered if not state.covers(known)]
+        uncovered.append(state)
         self._queues[level].append((state, uncovered))
 
     def _successors(self, state: State) -> Work[list[State]]:
@@ -336,8 +358,9 @@ class ExhaustiveSearch:
 
     def _situation(self, state: State, node: int) -> tuple[frozenset[Candidate], int, Cost]:
         """Return all that decides what a node can do."""
-        model, name = self._model, self._nodes[node]
-        return state.candidates[node], state.sent & (model.inboxes[name] | model.outboxes[name]), state.budget
+        name = self._nodes[node]
+        own_messages = self._model.inboxes[name] | self._model.outboxes[name]
+        return state.candidates[node], state.sent & own_messages, state.budget
 
     def _after(self, state: State, node: int, move: TransitionGroup) -> State:
         sent, observations = move.effect
@@ -353,14 +376,13 @@ class ExhaustiveSearch:
         _, ends_by_effect = yield from self._explore_node(state, node)
         moves = []
         for effect, ends in ends_by_effect.items():
-            for group in [list(ends)] if self._reduces else [[end] for end in ends]:
-                costs = sorted({cost for _, _, cost in group})
-                for price in costs:
-                    if not any(other != price and _fits(other, price) for other in costs):
-                        candidates = frozenset(
-                            (after, had, cost - price) for after, had, cost in group if _fits(price, cost)
-                        )
-                        moves.append(TransitionGroup(effect, price, self._sets.setdefault(candidates, candidates)))
+            groups = [list(ends)] if self._reduces else [[end] for end in ends]
+            for group in groups:
+                for price in _lowest_costs(group):
+                    candidates = frozenset(
+                        (after, received, cost - price) for after, received, cost in group if _fits(price, cost)
+                    )
+                    moves.append(TransitionGroup(effect, price, self._sets.setdefault(candidates, candidates)))
         return moves
 
     def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
@@ -376,10 +398,14 @@ class ExhaustiveSearch:
                 if transition.message & unsent:
                     continue
                 end, observations = self._take(candidate, transition)
-                if end is None or not _fits(end[2], state.budget):
+                if end is None:
                     continue
-                if observations or transition.sent & unsent or not self._reduces:
-                    ends_by_effect[transition.sent & unsent, observations].setdefault(end, (candidate, transition))
+                _, _, end_debt = end
+                if not _fits(end_debt, state.budget):
+                    continue
+                new_messages = transition.sent & unsent
+                if observations or new_messages or not self._reduces:
+                    ends_by_effect[new_messages, observations].setdefault(end, (candidate, transition))
                 elif end not in silent and transition.after is not before:
                     silent[end] = candidate, transition
                     queue.append(end)
@@ -391,24 +417,29 @@ class ExhaustiveSearch:
         self, candidate: Candidate, transition: Transition
     ) -> tuple[Candidate | None, tuple[NodeObservation, ...]]:
         """Return the candidate after a transition, or None if its message cannot arrive again, and the observations."""
-        before, had, debt = candidate
+        before, received, debt = candidate
         inputs, message, after, _, observations, cost = transition
         arrives_once = self._model.arrives_once
-        if message & had & arrives_once:
+        if message & received & arrives_once:
             return None, ()
-        if message & self._requests & ~had:
+        if message & self._requests & ~received:  # A client's request arrives for the first time.
             observations = (NodeObservation("request", self._clients[inputs[0]]), *observations)
         if after is not before or observations or message & arrives_once:
-            cost += DUPLICATE if message & had else 0
-            had |= message
+            if message & received:
+                cost += DUPLICATE
+            received |= message
         if RESTART in inputs:
-            had &= self._requests | arrives_once  # Senders retry, so a restarted node gets its messages again for free.
-        return (after, had, debt + cost), observations
+            # Senders retry, so a restarted node gets its messages again for free.
+            received &= self._requests | arrives_once
+        return (after, received, debt + cost), observations
 
     def _violated_in(self, state: State) -> Work[frozenset[str]]:
         """Return the violated checks. The checks run only if the history is new in the eyes of some of them."""
-        memo, history = self._memo, state.history
-        views = history[1:2], history[1:], history[0]  # In the order of `Judge.reads`.
+        memo = self._memo
+        moves = state.history[0]
+        global_order = state.history[1:2]  # As a tuple, so that it never equals the key for a set of moves.
+        all_orders = state.history[1:]
+        views = global_order, all_orders, moves  # What the checks of each timing see, in the order of `Judge.reads`.
         if not all(view in memo.judgements for view in views):
             whole = self._judge(state)
             for view, names in zip(views, memo.judge.names_by_timing.values(), strict=True):
@@ -421,7 +452,9 @@ class ExhaustiveSearch:
     def _judge(self, last: State) -> CheckVerdicts:
         log = RunLog(self._model.scope, Recorder.in_memory())
         steps = [(node, start.observations) for node, start in enumerate(self._starts)]
-        steps += reversed([(state.mover, state.effect[1]) for state, _ in _way_back(last)])
+        for state, _ in reversed(list(_way_back(last))):
+            _, observations = state.effect
+            steps.append((state.mover, observations))
         for node, observations in steps:
             for observation in observations:
                 log.now_ns += STEP_NS
@@ -434,19 +467,29 @@ class ExhaustiveSearch:
         backwards: Trace = []
         for state, before in _way_back(last):
             silent, ends_by_effect = yield from self._explore_node(before, state.mover)
-            after, had, debt = chosen[state.mover]
-            link = ends_by_effect[state.effect][after, had, debt + before.budget - state.budget]
+            after, received, debt = chosen[state.mover]
+            price = before.budget - state.budget
+            link = ends_by_effect[state.effect][after, received, debt + price]
             while link is not None:
                 candidate, transition = link
-                backwards.append((candidate[0], transition.inputs))
+                node_state, _, _ = candidate
+                backwards.append((node_state, transition.inputs))
                 chosen[state.mover] = candidate
                 link = silent[candidate]
         starts = [(self._memo.unstarted[start.after.node], start.inputs) for start in self._starts]
         return starts + backwards[::-1]
 
 
+def _lowest_costs(candidates: list[Candidate]) -> Iterator[Cost]:
+    """Yield each cost that no other one undercuts. There may be several: one timer is not cheaper than one crash."""
+    costs = sorted({cost for _, _, cost in candidates})
+    for cost in costs:
+        if not any(other != cost and _fits(other, cost) for other in costs):
+            yield cost
+
+
 def _affordable(candidates: frozenset[Candidate], budget: Cost) -> frozenset[Candidate]:
-    return frozenset((state, had, debt) for state, had, debt in candidates if _fits(debt, budget))
+    return frozenset((state, received, debt) for state, received, debt in candidates if _fits(debt, budget))
 
 
 def _way_back(state: State) -> Iterator[tuple[State, State]]:
@@ -458,5 +501,5 @@ def _way_back(state: State) -> Iterator[tuple[State, State]]:
 
 def _simplest_first(candidate: Candidate) -> tuple[Cost, int, tuple[Input, ...], int]:
     """Order candidates without their addresses in memory, so that each search goes the same way."""
-    state, had, debt = candidate
-    return debt, len(state.inputs), state.inputs, had
+    state, received, debt = candidate
+    return debt, len(state.inputs), state.inputs, received

@@ -148,7 +148,7 @@ def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list
                 except InvisibleState as error:
                     error.note_holder(value)
                     raise
-        add(...)
+        add(...)  # Marks the end, so that [[1], 2] differs from [[1, 2]].
 
     try:
         walk(roots)
@@ -242,12 +242,11 @@ def _instance_rule(kind: type) -> _PartsOf:
     has_hidden_fields = any(
         base.__flags__ & IMMUTABLE_TYPE_FLAG and base.__basicsize__ > object.__basicsize__ for base in kind.__mro__
     )
-    slots = [
-        name
-        for base in kind.__mro__
-        for name, member in vars(base).items()
-        if isinstance(member, types.MemberDescriptorType) and not name.startswith("__")
-    ]
+    slots = []
+    for base in kind.__mro__:
+        for name, member in vars(base).items():
+            if isinstance(member, types.MemberDescriptorType) and not name.startswith("__"):
+                slots.append(name)
 
     def parts(value: object) -> list[object]:
         if has_hidden_fields and known_base is None:
@@ -291,9 +290,12 @@ class _SetObject(ctypes.Structure):
 
     _fields_ = (
         ("header", ctypes.c_char * object.__basicsize__),
-        *((name, ctypes.c_ssize_t) for name in ("fill", "used", "mask")),
+        ("fill", ctypes.c_ssize_t),
+        ("used", ctypes.c_ssize_t),
+        ("mask", ctypes.c_ssize_t),
         ("table", ctypes.POINTER(ctypes.c_ssize_t)),
-        *((name, ctypes.c_ssize_t) for name in ("hash", "finger")),
+        ("hash", ctypes.c_ssize_t),
+        ("finger", ctypes.c_ssize_t),
     )
 
 
@@ -304,11 +306,15 @@ def _layout_of(members: AbstractSet[object]) -> list[int]:
     slot of the other shows what has happened. Python has no way to ask for that, so we read the set's memory.
     """
     inside = _SetObject.from_address(id(members))
-    if inside.used != len(members) or inside.mask & (inside.mask + 1):
+    slot_count = inside.mask + 1
+    is_power_of_two = slot_count & (slot_count - 1) == 0
+    if inside.used != len(members) or not is_power_of_two:  # This Python has another `PySetObject`.
         raise InvisibleState(members)
+    addresses = inside.table[0 : 2 * slot_count : 2] if inside.fill else []
+    # A slot is False if it is empty, True if its element was removed, and otherwise the element's rank, from 2.
     ranks = {id(member): rank for rank, member in enumerate(sorted(members, key=repr), 2)}
-    addresses = inside.table[0 : 2 * (inside.mask + 1) : 2] if inside.fill else []
-    return [inside.finger, *(ranks.get(address, bool(address)) for address in addresses)]  # True: one was removed.
+    slots = [ranks.get(address, bool(address)) for address in addresses]
+    return [inside.finger, *slots]
 
 
 def _cached_function_parts(function: Any) -> list[object]:
@@ -336,7 +342,7 @@ _PARTS_BY_TYPE: dict[type, _PartsOf] = {
     BaseException: lambda error: error.args,
     Random: lambda random: (hash(random.getstate()),),
     Context: _context_parts,
-    type(cache(int)): _cached_function_parts,
+    type(cache(int)): _cached_function_parts,  # The class of cached functions has no public name.
     RoleStore: lambda store: [value for value in vars(store).values() if type(value) is str],  # Which role's it is.
     partial: lambda call: (call.func, call.args, call.keywords),
     types.FunctionType: lambda function: (
@@ -357,4 +363,6 @@ _PARTS_BY_TYPE: dict[type, _PartsOf] = {
 
 def _in_key_order(value: object) -> object:
     """Return a dict as sorted JSON, without the empty dicts that a lookup leaves in it, and anything else as it is."""
-    return encode({key: item for key, item in value.items() if item != {}}) if isinstance(value, dict) else value
+    if not isinstance(value, dict):
+        return value
+    return encode({key: item for key, item in value.items() if item != {}})

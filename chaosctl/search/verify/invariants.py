@@ -100,16 +100,21 @@ class SearchWithInvariants(ExhaustiveSearch):
     def _passing_views(self, state: State, node: int, silent: _Links) -> Work[dict[View, tuple[Candidate, Transition]]]:
         """Return the views within the transitions that a node can take next, each with one that shows it."""
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
+        unsent = ~state.sent
         views: dict[View, tuple[Candidate, Transition]] = {}
         for candidate in silent:
             before, _, debt = candidate
             for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
                 values = self._passing_variables(before, transition.inputs)
-                if values and not transition.message & ~state.sent:
-                    end, _ = self._take(candidate, transition)
-                    if end is not None and _fits(end[2], state.budget):
-                        for variables in values:
-                            views.setdefault((variables, end[2]), (candidate, transition))
+                if not values or transition.message & unsent:
+                    continue
+                end, _ = self._take(candidate, transition)
+                if end is None:
+                    continue
+                _, _, end_debt = end
+                if _fits(end_debt, state.budget):
+                    for variables in values:
+                        views.setdefault((variables, end_debt), (candidate, transition))
         return views
 
     def _find(self, views: tuple[_Views, ...], budget: Cost) -> Work[dict[frozenset[str], Choice]]:
@@ -138,11 +143,14 @@ class SearchWithInvariants(ExhaustiveSearch):
             silent, _ = yield from self._explore_node(last, node)
             candidate = _resting_views(silent).get(view)
             if candidate is None:
-                candidate, transition = (yield from self._passing_views(last, node, silent))[view]
-                ending.append((candidate[0], transition.inputs))
+                passing = yield from self._passing_views(last, node, silent)
+                candidate, transition = passing[view]
+                node_state, _, _ = candidate
+                ending.append((node_state, transition.inputs))
             while link := silent[candidate]:
                 candidate, transition = link
-                backwards.append((candidate[0], transition.inputs))
+                node_state, _, _ = candidate
+                backwards.append((node_state, transition.inputs))
             candidates[node] = frozenset({candidate})
         path = yield from self._path_to(last._replace(candidates=tuple(candidates)))
         return path + backwards[::-1] + ending
@@ -152,17 +160,24 @@ def changes_by_step(scope: BoundedSystem, seed: int, steps: Sequence[Step]) -> l
     """Return for each step of a counterexample what it does to the variables of its node, in words."""
     words: defaultdict[int, list[str]] = defaultdict(list)  # By time, because each step has an instant of its own.
     for row in LiveRun(scope, seed).play(steps).events:
-        if change := change_in(row):
-            words[row.time] += filter(None, [change_words(change)])
+        change = change_in(row)
+        if change and (text := change_words(change)):
+            words[row.time].append(text)
     return ["; then ".join(words[step.time_ns]) for step in steps]
 
 
 def _resting_views(silent: _Links) -> dict[View, Candidate]:
     """Return the nearest candidate with each view. A node that is starting has none."""
-    return {(each[0].variables, each[2]): each for each in reversed(silent) if each[0].variables}
+    views = {}
+    for candidate in reversed(silent):  # A nearer one replaces a farther one.
+        node_state, _, debt = candidate
+        if node_state.variables:
+            views[node_state.variables, debt] = candidate
+    return views
 
 
 def _choices(views: tuple[_Views, ...]) -> Iterator[Choice]:
+    """Yield each choice of one view per node in which at most one view is a passing one."""
     resting = [sorted(each.resting) for each in views]
     yield from product(*resting)
     for node, each in enumerate(views):

@@ -82,16 +82,24 @@ class LiveRun:
         A timer first fires the timers of its node that are surely due before it.
         """
         machine = self.machines[step.node]
-        if step.kind != "crash" or not self.steps or self.steps[-1].node != step.node:
+        restarts_last_node = step.kind == "crash" and self.steps and self.steps[-1].node == step.node
+        if not restarts_last_node:
             self._restart_after_cut()
-        if step.kind == "timer":
-            timers = machine.timers_in(step.name)
-            for timer in machine.timers_up_to(timers[: step.nth + 1][-1]) if timers else ():
-                if own_step := machine.step_of(timer):
-                    is_wanted = timer in timers
-                    self._take(machine, msgspec.structs.replace(step, nth=own_step.nth) if is_wanted else own_step)
-        else:
+        if step.kind != "timer":
             self._take(machine, step)
+            return
+
+        timers = machine.timers_in(step.name)
+        if not timers:
+            return
+        nth = min(step.nth, len(timers) - 1)
+        for timer in machine.timers_up_to(timers[nth]):
+            timer_step = machine.step_of(timer)
+            if timer_step is None:  # An earlier timer has stopped it.
+                continue
+            if timer in timers:  # Keep the slow sync or the crash that the step asks for.
+                timer_step = msgspec.structs.replace(step, nth=timer_step.nth)
+            self._take(machine, timer_step)
 
     def _restart_after_cut(self) -> None:
         """Restart a node that has crashed at a point, also if the step for that has been left out."""
@@ -100,6 +108,7 @@ class LiveRun:
             self._take(self.machines[node], Step(node, "crash"))
 
     def _take(self, machine: "_LiveMachine", step: Step) -> None:
+        """Apply a step, and add it to `steps` with only the slow sync and the crash that really happened."""
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         is_armed = bool(step.crash_at) and (step.kind == "crash" or not machine.has_failed)
         if is_armed and step.kind != "crash":
@@ -109,13 +118,11 @@ class LiveRun:
             if not is_in_slow_sync:
                 self._finish_syncs(machine, step.syncs)
             has_left_a_sync = machine.is_syncing and not is_in_slow_sync
-            crash_at, crash_pass = (step.crash_at, step.crash_pass) if is_armed and machine.is_cut_off else ("", 0)
             syncs = step.syncs if has_left_a_sync else None
-            self.steps.append(
-                msgspec.structs.replace(
-                    taken, syncs=syncs, crash_at=crash_at, crash_pass=crash_pass, time_ns=self.log.now_ns
-                )
-            )
+            taken = msgspec.structs.replace(taken, syncs=syncs, crash_at="", crash_pass=0, time_ns=self.log.now_ns)
+            if is_armed and machine.is_cut_off:
+                taken = msgspec.structs.replace(taken, crash_at=step.crash_at, crash_pass=step.crash_pass)
+            self.steps.append(taken)
         if is_armed:
             machine.node.incarnation.points.disarm()
 
@@ -156,17 +163,21 @@ class LiveRun:
             machine.finish_sync()
         else:
             self.log.add(step.node, NodeObservation("crash"))
-            machine.restart(*[_crash_point(step, {})] * bool(step.crash_at))
+            armed = [_crash_point(step, {})] if step.crash_at else []
+            machine.restart(*armed)
         return step
 
     def _deliver(self, machine: Machine, step: Step) -> Step | None:
+        """Deliver the step's message, or else the newest undelivered one of its type. Return that step, if any."""
         similar = self._by_link_and_type[step.sender, step.node, step.name]
         equal = [message for message in similar if message.step.body == step.body]
-        best = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
-        best = list(filter(self.may_arrive, best))
-        if not best or (best[-1].arrivals and not self.scope.may_duplicate(step.sender)):
+        candidates = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
+        deliverable = [message for message in candidates if self.may_arrive(message)]
+        if not deliverable:
             return None
-        message = best[-1]
+        message = deliverable[-1]
+        if message.arrivals and not self.scope.may_duplicate(step.sender):
+            return None
         machine.order.note_arrival(message.position)
         if not message.id:
             self.log.now_ns += STEP_NS

@@ -87,7 +87,8 @@ class Machine:
         self.node = context.run(self.node_class, self, self.scope.pattern, settings)
 
         init = {"type": "init", "node_id": self.name, "node_ids": self.scope.nodes}
-        for msg_id, body in enumerate((init, self.scope.plan.workload.greeting(self.name)), 1):
+        greeting = self.scope.plan.workload.greeting(self.name)
+        for msg_id, body in enumerate((init, greeting), 1):
             if body is not None:
                 self.deliver(msgspec.json.encode({"src": INIT_CLIENT, "body": body | {"msg_id": msg_id}}))
 
@@ -121,7 +122,7 @@ class Machine:
         They are sorted by that function, so that a loop which sleeps again leaves the list as it was.
         """
         timers = [(_waiting_function(timer), timer) for timer in self.scheduler.timers if timer.seconds < inf]
-        return sorted(timers, key=lambda pair: (pair[0], pair[1].seconds))
+        return sorted(timers, key=_function_and_length)
 
     # What the node calls.
 
@@ -151,7 +152,8 @@ class Machine:
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:  # noqa: ARG002 - it takes a step.
         await self.sync_waiters.park()
-        self.durable = {key: value for key, value in {**self.durable, **writes}.items() if value is not None}
+        updated = {**self.durable, **writes}
+        self.durable = {key: value for key, value in updated.items() if value is not None}  # None deletes a key.
 
     def _settle(self) -> None:
         """Run the node, and route its output. Its messages to itself arrive at once, as they do in every other run."""
@@ -197,6 +199,11 @@ def check_sync_count(node: str, count: int) -> None:
     """Raise CannotVerify if a node has synced so often for one input that it seems to do it in an endless loop."""
     if count > MAX_SYNCS_IN_A_ROW:
         raise CannotVerify(f"{node} synced {MAX_SYNCS_IN_A_ROW} times in a row. Let its loop sleep between two syncs.")
+
+
+def _function_and_length(waiting: tuple[str, Timer]) -> tuple[str, float]:
+    function, timer = waiting
+    return function, timer.seconds
 
 
 def _waiting_function(timer: Timer) -> str:

@@ -39,7 +39,9 @@ from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 Input = int
 """What happens to a node: the number of a message from 0 up, or one of the following."""
 
-RESTART, SYNC, FIRST_TIMER = -1, -2, -3
+RESTART = -1
+SYNC = -2
+FIRST_TIMER = -3
 """The node's second timer is FIRST_TIMER - 1, and so on."""
 
 FIRST_POINT = -1_000_000
@@ -52,6 +54,7 @@ AUDIT_STEPS = 40
 _POINT_REPORT = b'"type":"point_reached"}'
 _FIRST_AUDIT_ID = 77_000_000_000_000
 _AUDIT_ID = re.compile(rb"77000000000\d\d\d")
+"""The audit gives messages IDs that no pattern would use, so that it can find them in the output and reset them."""
 
 
 class ModelMessage(NamedTuple):
@@ -88,6 +91,7 @@ class NodeState:
         """One way to get here from the `origin`, a node that has not started."""
         self.has_clock = machine.has_clock
         self.lasting = machine.lasting_fingerprint()
+        """The fingerprint of what survives a crash."""
         self.order = machine.order.copy()
         self.is_syncing = machine.is_syncing
         self.timers = tuple(function for function, _ in machine.timers())
@@ -118,13 +122,19 @@ class Reaction(NamedTuple):
     """Those that the node had after each step of a task."""
 
 
+def with_following(inputs: tuple[Input, ...]) -> Iterator[tuple[Input, Input]]:
+    """Pair each input with the next, which may be a point that cuts it off. The last gets 0, which is no point."""
+    return pairwise((*inputs, 0))
+
+
 def passing_variables(state: NodeState, inputs: tuple[Input, ...]) -> set[bytes]:
     """Return the variables that a node has during these inputs, but neither before nor after them.
 
     An input that a crash cuts off adds none, because the node may not get that far.
     """
-    before, passed = state.variables, set[bytes]()
-    for taken, following in pairwise((*inputs, 0)):
+    before = state.variables
+    passed: set[bytes] = set()
+    for taken, following in with_following(inputs):
         if taken > FIRST_POINT:
             reaction = state.reactions[taken]
             state = reaction.after
@@ -195,7 +205,8 @@ class StateSpace:
 
     def close(self) -> None:
         if self._last_used is not None:
-            self._last_used[1].close()
+            _, machine = self._last_used
+            machine.close()
         self._last_used = None
 
     def _unstarted(self, node: str, *, has_clock: bool) -> NodeState:
@@ -211,18 +222,21 @@ class StateSpace:
         if key not in self._states:
             self._states[key] = NodeState(machine, key, state.origin, (*state.inputs, taken))
         self._last_used = self._states[key], machine
-        only_ends_a_task = key == without_timer and not messages and not observations
-        only_ends_a_task &= machine.shown <= {state.variables}
+        is_silent = not messages and not observations and machine.shown <= {state.variables}
+        only_ends_a_task = is_silent and key == without_timer
         numbers = tuple(map(self._number_of, messages))
         points = tuple(machine.points)
         return Reaction(self._states[key], numbers, tuple(observations), only_ends_a_task, points, machine.shown)
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
-        if self._last_used is not None and self._last_used[0] is wanted:
-            return self._last_used[1]
+        if self._last_used is not None:
+            state, machine = self._last_used
+            if state is wanted:
+                return machine
         self.close()
-        state, machine = wanted.origin, ModelMachine(self, wanted.node, has_clock=wanted.has_clock)
+        state = wanted.origin
+        machine = ModelMachine(self, wanted.node, has_clock=wanted.has_clock)
         self._last_used = state, machine
         for taken in wanted.inputs:
             machine.take(taken)
@@ -237,7 +251,8 @@ class StateSpace:
 
     def _hidden_state(self, state: NodeState, taken: Input) -> CannotVerify:
         if taken >= 0:
-            place = f'to the message "{decode_header(decode_envelope(self.messages[taken].line).body).type}"'
+            envelope = decode_envelope(self.messages[taken].line)
+            place = f'to the message "{decode_header(envelope.body).type}"'
         elif taken <= FIRST_TIMER:
             place = f"to the timer in {state.timers[FIRST_TIMER - taken]}"
         else:
@@ -365,12 +380,15 @@ class ModelMachine(Machine):
 
     def take(self, taken: Input) -> tuple[list[ModelMessage], list[NodeObservation]]:
         """Apply an input. Return the node's messages to other nodes, and what checks could read."""
-        self._messages, self._observations, self.points = [], [], []
+        self._messages = []
+        self._observations = []
+        self.points = []
         self.shown = frozenset()
         if taken == RESTART:
             if self.incarnation >= 0:
                 self._observations.append(NodeObservation("crash"))
-            self.restart(*[ArmedPoint(EVERY_POINT, EVERY_PASS, "report")] * bool(self.scope.limits.crashes))
+            armed = [ArmedPoint(EVERY_POINT, EVERY_PASS, "report")] if self.scope.limits.crashes else []
+            self.restart(*armed)
         elif taken == SYNC:
             self.finish_sync()
         elif taken <= FIRST_TIMER:
@@ -433,8 +451,11 @@ class ModelMachine(Machine):
 
     def _note_variables(self) -> None:
         variables = self.node.variables()
-        self.variables = b"" if variables is None else encode({name: Raw(each) for name, each in variables.items()})
-        self.shown |= {self.variables} - {b""}
+        if variables is None:
+            self.variables = b""
+            return
+        self.variables = encode({name: Raw(each) for name, each in variables.items()})
+        self.shown |= {self.variables}
 
     def _with_audit_id(self, line: bytes) -> bytes:
         if self._message_ids is None or decode_header(decode_envelope(line).body).msg_id != 0:

@@ -23,7 +23,7 @@ from chaosctl.runner.cluster.router import Envelope, decode_header, decode_objec
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender, outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Outcome
-from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
+from chaosctl.search.verify.scope import REQUEST_ID, BoundedSystem, CannotVerify
 from chaosctl.support.units import NS_PER_MS
 
 STEP_NS = NS_PER_MS
@@ -57,7 +57,7 @@ def observation_in(envelope: Envelope, scope: BoundedSystem) -> NodeObservation 
         return NodeObservation("event", _decode_event(envelope.body).event, bytes(envelope.body))
     if envelope.dest == INIT_CLIENT and decode_header(envelope.body).type == "init_ok":
         return NodeObservation("ready")
-    if envelope.dest in scope.requests and decode_header(envelope.body).in_reply_to == 1:
+    if envelope.dest in scope.requests and decode_header(envelope.body).in_reply_to == REQUEST_ID:
         return NodeObservation("answer", envelope.dest, bytes(envelope.body))
     return None
 
@@ -88,7 +88,8 @@ class RunLog:
         if kind == "event":
             self._record_event(node, _decode_event(body), cause, timer)
         elif kind == "request":
-            sender = self._waiting_clients[name] = Sender(list(self._scope.requests).index(name), name)
+            sender = Sender(process=list(self._scope.requests).index(name), client_id=name)
+            self._waiting_clients[name] = sender
             invocation = self._scope.requests[name].invocation
             self._operations.record_invocation(sender, node, invocation, self.now_ns, home="", region="")
         elif kind == "answer" and name in self._waiting_clients:
@@ -160,13 +161,14 @@ class Reads(NamedTuple):
     logs: frozenset[str] = frozenset()
 
     def includes(self, observation: NodeObservation) -> bool:
+        """Return whether these checks would see an observation."""
         kind = observation.kind
         if kind in ("request", "answer"):
             return "operations" in self.logs
         if "events" in self.logs or (kind == "crash" and "faults" in self.logs):
             return True
         if kind == "event":
-            return (observation.name, False) in self.names
+            return (observation.name, False) in self.names  # An `EventName`. A plain tuple is faster to make.
         return any((event.event_name(), True) in self.names for event in _RUNNER_EVENTS[kind])
 
 
@@ -206,9 +208,10 @@ class Judge:
                     self.message_readers.add(name)
                 if name in self.message_readers and not has_messages:
                     continue
+                has_compared = not result.counts or any(result.counts.values())
                 if result.result is Verdict.FAIL and not result.overdue:  # What is overdue may still happen.
                     violated.add(name)
-                elif result.result is Verdict.PASS and (not result.counts or any(result.counts.values())):
+                elif result.result is Verdict.PASS and has_compared:
                     compared.add(name)
             self.reads[timing] = Reads(self.reads[timing].names | asked_for, self.reads[timing].logs | logs_read)
         return CheckVerdicts(frozenset(violated), frozenset(compared))

@@ -49,11 +49,15 @@ class LinkOrder:
         """Return whether a message may arrive now, for the first time or as a duplicate."""
         if position is None:
             return True
-        step = position.number - self.arrived[position.sender]
-        return step in (0, 1) or (step > 1 and (position.may_follow_gap or position.sender in self.broken_from))
+        last_arrived = self.arrived[position.sender]
+        if position.number < last_arrived:
+            return False
+        if position.number <= last_arrived + 1:  # A duplicate of the last message, or the next one.
+            return True
+        return position.may_follow_gap or position.sender in self.broken_from
 
     def note_arrival(self, position: Position | None) -> None:
-        assert self.may_arrive(position), "the caller has asked"
+        assert self.may_arrive(position), "the caller has checked that the message may arrive"
         if position is not None and position.number > self.arrived[position.sender]:
             self.arrived[position.sender] = position.number
             self.broken_from -= {position.sender}
@@ -68,5 +72,5 @@ class LinkOrder:
     def state(self) -> str:
         """Return a text that is equal for two nodes only if their links are in the same state."""
         return str(
-            [sorted(each) for each in (self.sent.items(), self.arrived.items(), self.broken_to, self.broken_from)]
+            [sorted(self.sent.items()), sorted(self.arrived.items()), sorted(self.broken_to), sorted(self.broken_from)]
         )

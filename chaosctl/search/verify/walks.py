@@ -26,7 +26,8 @@ def random_run(scope: BoundedSystem, random: Random) -> LiveRun:
             choices = [(step, bound) for step, bound in _steps(run) if not bound or left[bound] > 0]
             if not choices:
                 break
-            ((step, bound),) = random.choices(choices, [RARE_STEP_WEIGHT if bound else 1 for _, bound in choices])
+            weights = [RARE_STEP_WEIGHT if bound else 1 for _, bound in choices]
+            [(step, bound)] = random.choices(choices, weights)
             left[bound] -= 1
             run.take(step)
     return run

@@ -24,7 +24,7 @@ MAX_KEPT_BYTES = 64 * 1024
 """The end of a command's output that goes into the node's log."""
 
 MAX_QUOTED_CHARS = 300
-"""The end of that which an error quotes."""
+"""The end of a command's output that an error quotes."""
 
 MAX_DRAIN_S = 1.0
 """A daemon that a command has left behind may keep its output open for ever."""
@@ -42,7 +42,8 @@ class Actions(msgspec.Struct, frozen=True):
         """Do an action, and return its error without secrets, or "" if it has succeeded."""
         try:
             if act.run:
-                self._run(expand(self.instructions.fill(act.run, {PID: self.programs.pid})), act.timeout)
+                command = expand(self.instructions.fill(act.run, {PID: self.programs.pid}))
+                self._run(command, act.timeout)
             else:
                 self.driver.act(act.name, act.timeout)
         except (Refused, Indeterminate) as error:

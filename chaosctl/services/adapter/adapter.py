@@ -36,7 +36,7 @@ from chaosctl.node.file_points import STOP
 from chaosctl.node.host import ArmedPoint, FileDamage, read_settings
 from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
 from chaosctl.services.adapter.actions import Actions
-from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.adapter.driver import Instructions, NotReady, SystemDriver
 from chaosctl.services.adapter.file_damage import damage_file, data_files
 from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.adapter.guard import GuardNotice, ProcessGuard
@@ -54,7 +54,7 @@ from chaosctl.services.linux.unsynced import finish_power_cut
 from chaosctl.services.linux.wall_clock import WallClock, exempt_this_process
 from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, NoConnection, Refused
-from chaosctl.support.errors import NOT_READY, SERVICE_EXIT_PREFIX
+from chaosctl.support.errors import SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 from chaosctl.support.process_tree import run_as_init
 
@@ -99,7 +99,8 @@ def _run_node(instructions: Instructions) -> NoReturn:
     disk_errors = DiskErrors(data_folder, output.report_disk_error)
     clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
     files = FileWatcher(data_folder, settings.armed, output.tell_runner, is_restart=not is_first_start)
-    interceptors = (files, disk_errors) if disk.calls >= STEP_CALLS else (disk_errors,)
+    sees_file_steps = disk.calls >= STEP_CALLS
+    interceptors = (files, disk_errors) if sees_file_steps else (disk_errors,)
     guard = ProcessGuard(
         instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, interceptors, clock
     )
@@ -117,9 +118,9 @@ def _run_node(instructions: Instructions) -> NoReturn:
         if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
             # The driver of a server stays outside the filter: it might write while it holds Python's global lock.
             try_setup = partial(guard.run, driver.try_setup) if instructions.boundary else driver.try_setup
-            _repeat_until_no_error(try_setup, deadline, instructions.start_timeout)
+            _repeat_until_no_error(try_setup, deadline, instructions.start_timeout, output)
             output.report_step("setup")
-        _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout)
+        _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout, output)
 
     files.phase = ""
     init = msgspec.json.decode(sys.stdin.buffer.readline())
@@ -160,13 +161,17 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
         time.sleep(POLL_S)
 
 
-def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, timeout_s: float) -> None:
+def _repeat_until_no_error(
+    attempt: Callable[[], NotReady | None], deadline: float, timeout_s: float, output: _Output
+) -> None:
     """Repeat a step of the start, which returns its error. Exit at the deadline, after `timeout_s` in all."""
     start_s = time.monotonic()
     while error := attempt():
         if time.monotonic() > deadline:
-            exit_adapter(f"{NOT_READY} {timeout_s:g} s: {error}")
-        time.sleep(min(MAX_POLL_S, max(POLL_S, (time.monotonic() - start_s) / 20)))
+            output.report_not_ready(error.status)
+            exit_adapter(f"the service was not ready after {timeout_s:g} s: {error.why}")
+        pause_s = (time.monotonic() - start_s) / 20  # So polling adds about 5 % to the time of the start.
+        time.sleep(min(MAX_POLL_S, max(POLL_S, pause_s)))
 
 
 # Serving the runner.
@@ -174,7 +179,8 @@ def _repeat_until_no_error(attempt: Callable[[], str | None], deadline: float, t
 
 def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions: Actions, output: _Output) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
-    driver, programs = actions.driver, actions.programs
+    driver = actions.driver
+    programs = actions.programs
     workers = ThreadPool(driver.system.max_clients)
     pinning = PinningUnderLoad()
     for message in map(msgspec.json.decode, sys.stdin.buffer):
@@ -241,7 +247,9 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
         value = mask(driver.perform(operation))
     except Refused as refused:
         error_reply = _error_reply(refused.code, refused)
-        return error_reply | {NO_CONNECTION: True} if isinstance(refused, NoConnection) else error_reply
+        if isinstance(refused, NoConnection):
+            error_reply[NO_CONNECTION] = True
+        return error_reply
     except Indeterminate as error:
         # We do not know whether the operation happened, and CRASH is Maelstrom's code for that. A read changes nothing
         # either way, so it can count as failed.
@@ -300,7 +308,10 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
         if answer != last_answer:
             output.report(LEADER_ANSWER, values=answer)
 
-        last_term, last_answer, was_silent, last_asked_ns = term, answer, is_silent, asked_ns
+        last_term = term
+        last_answer = answer
+        was_silent = is_silent
+        last_asked_ns = asked_ns
         time.sleep(LEADER_POLL_S)
 
 
@@ -341,6 +352,10 @@ class _Output:
     def report_step(self, step: str) -> None:
         self._send(RUNNER, {"type": "step_done", "step": step})
 
+    def report_not_ready(self, status: int) -> None:
+        self._send(RUNNER, {"type": "not_ready", "status": status})
+        self.flush()
+
     def report_action(self, number: int, error: str) -> None:
         self._send(RUNNER, {"type": "action_ended", "number": number, "error": error})
 
@@ -355,8 +370,9 @@ class _Output:
         self.flush()
 
     def report_damage(self, file: str | None, offset: int) -> None:
-        name = file and mask(os.fsencode(file).decode(errors="replace"))
-        self._send(RUNNER, {"type": "file_damaged", "file": name, "offset": offset})
+        if file:
+            file = mask(os.fsencode(file).decode(errors="replace"))
+        self._send(RUNNER, {"type": "file_damaged", "file": file, "offset": offset})
         self.flush()
 
     def report_connection(self, finding: GuardNotice, address: str) -> None:

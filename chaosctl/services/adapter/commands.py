@@ -17,7 +17,7 @@ from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text,
 from chaosctl.services.servers.system import Refused, ServerNode
 
 ABSOLUTE_PATH = re.compile(r"(?<![\w}./])/+([\w.@-]+/[\w./@-]+)")
-"""As in `--db=/var/app.db` and `sqlite:////var/app.db`. `{data}/a/b` is none, and `/tmp` alone is everybody's."""
+"""Finds the path in `--db=/var/app.db` and `sqlite:////var/app.db`, but not `{data}/a/b`, or `/tmp` alone."""
 
 
 def node_values(node: ServerNode, member_template: str) -> dict[str, object]:

@@ -18,7 +18,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 import msgspec
 
@@ -53,6 +53,14 @@ Client = Any
 
 Method = Callable[..., Any]
 """A bound method of the `System`."""
+
+
+class NotReady(NamedTuple):
+    """Why a step of the start has to be tried again."""
+
+    why: str
+    status: int = 0
+    """The HTTP status of the service's answer, or 0 if it gave none."""
 
 
 class SystemDriver:
@@ -93,7 +101,7 @@ class SystemDriver:
                 commands.append([path, *map(str, arguments)])
         return commands
 
-    def try_setup(self) -> str | None:
+    def try_setup(self) -> NotReady | None:
         """Call the system's `setup`, if it has one. Return the error, or None on success."""
         if type(self.system).setup is System.setup:
             return None
@@ -102,18 +110,20 @@ class SystemDriver:
         except (Refused, Indeterminate) as error:
             if isinstance(error, Refused) and error.code == ErrorCode.NOT_SUPPORTED:
                 self._abort(str(error))  # The file is wrong, so another try cannot help.
-            return f"setup failed: {error}"
+            return NotReady(f"setup failed: {error}", error.status)
         return None
 
-    def why_not_ready(self) -> str | None:
+    def why_not_ready(self) -> NotReady | None:
         """Return why the node is not ready, or None if it is."""
         try:
             is_ready = self._call_with_client(self._idle_own_clients, self.system.is_ready)
         except (Refused, Indeterminate) as error:
-            return str(error) or type(error).__name__
+            return NotReady(str(error) or type(error).__name__, error.status)
         if not is_ready:
-            return "is_ready did not return True"
-        return self.container.why_unhealthy() if self.container else None
+            return NotReady("is_ready did not return True")
+        if self.container and (why := self.container.why_unhealthy()):
+            return NotReady(why)
+        return None
 
     # Using the node
 

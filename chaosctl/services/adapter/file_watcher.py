@@ -33,7 +33,7 @@ POLL_S = 0.001
 MAX_LAST_CALLS = 6
 
 MAX_NAMES_OF_A_LENGTH = 16
-"""Random names have the same length. So many show their pattern, and more would only crowd out the other steps."""
+"""Limits the reports of random file names, which all have one length, so that they do not crowd out other steps."""
 
 MAX_UNSEEN_WRITES = 8
 MAX_UNSYNCED_FILES = 10_000
@@ -127,10 +127,15 @@ class FileWatcher:
         """Count a pass of each armed point beside this step. Return those that are due, each with its side."""
         due = []
         for armed in self._passes:
-            if side := next((side for side in ("pre", "post") if matches(armed.name, step.point(side))), None):
-                self._passes[armed] += 1
-                if self._passes[armed] == armed.nth:
-                    due.append((armed, side))
+            if matches(armed.name, step.point("pre")):
+                side = "pre"
+            elif matches(armed.name, step.point("post")):
+                side = "post"
+            else:
+                continue
+            self._passes[armed] += 1
+            if self._passes[armed] == armed.nth:
+                due.append((armed, side))
         return due
 
     def _stop_at(self, armed: ArmedPoint, step: FileStep, side: str, filter_fd: int, call: SystemCall) -> None:
@@ -160,23 +165,26 @@ class FileWatcher:
         name = NUMBER.sub("#", step.point(""))
         if name in counts or len(counts) < MAX_NAMES_OF_A_LENGTH:
             counts[name] += 1
-            if counts[name].bit_count() == 1:
+            if counts[name].bit_count() == 1:  # A power of two.
                 self._send({"type": "file_step", "step": list(step), "count": counts[name]})
 
     def _remember(self, step: FileStep) -> None:
         """Add a step to the last calls. Writes and syncs take turns, so equal ones are merged until a name changes."""
-        calls, count = self._last_calls, 1
+        calls = self._last_calls
+        count = 1
         for index in reversed(range(len(calls))):
-            if not (step.only_changes_content and calls[index][0].only_changes_content):
+            earlier_step, earlier_count = calls[index]
+            if not (step.only_changes_content and earlier_step.only_changes_content):
                 break
-            if calls[index][0] == step:
-                count += calls.pop(index)[1]
+            if earlier_step == step:
+                count += earlier_count
+                del calls[index]
                 break
         calls.append((step, count))
         del calls[:-MAX_LAST_CALLS]
 
     def _report_point(self, armed: ArmedPoint, step: FileStep, side: str) -> None:
-        calls = [each.text + f" ({count} times)" * (count > 1) for each, count in self._last_calls]
+        calls = [f"{each.text} ({count} times)" if count > 1 else each.text for each, count in self._last_calls]
         report = {"type": "point_reached", "point": step.point(side), "nth": armed.nth, "action": armed.action}
         self._send(report | {"armed": armed.nth, "wildcard": armed.name, "file_calls": calls})
 
@@ -191,6 +199,11 @@ def _wait_until_stopped(thread_id: int) -> None:
     """Wait until a thread has returned from its call. It then meets the SIGSTOP before it runs any code."""
     deadline_s = time.monotonic() + MAX_CALL_S
     with suppress(OSError):  # A fault has killed it meanwhile.
-        status = Path(f"/proc/{thread_id}/stat")
-        while not status.read_bytes().rpartition(b") ")[2].startswith(b"T") and time.monotonic() < deadline_s:
+        while not _is_stopped(thread_id) and time.monotonic() < deadline_s:
             time.sleep(POLL_S)
+
+
+def _is_stopped(thread_id: int) -> bool:
+    stat = Path(f"/proc/{thread_id}/stat").read_bytes()  # Such as "4711 (name) T ...", where T is the state.
+    _, _, after_name = stat.rpartition(b") ")
+    return after_name.startswith(b"T")

@@ -110,7 +110,11 @@ class ProcessGuard:
         self._abort = abort
         self._starter: ThreadPoolExecutor | None = None
         self._connects: SimpleQueue[SystemCall] = SimpleQueue()  # Each thread of a program waits for at most one.
-        calls = set(disk.calls if disk else ()) | set(CLOCK_CALLS if clock else ())
+        calls: set[str] = set()
+        if disk:
+            calls.update(disk.calls)
+        if clock:
+            calls.update(CLOCK_CALLS)
         if boundary:
             self._destinations = Destinations(boundary, report)
             calls.add("connect")
@@ -195,7 +199,7 @@ class Destinations:
         self._accepted: set[Destination] = set()
 
     def is_harmless(self, destination: Destination) -> bool:
-        """Decide the usual cases, within microseconds."""
+        """Return whether a destination is known to be safe. This settles the usual cases within microseconds."""
         if destination in self._accepted:
             return True
         if isinstance(destination, str):
@@ -221,7 +225,7 @@ class Destinations:
         return True
 
     def is_outside(self, destination: Destination) -> bool:
-        """Decide the other cases. This may block for seconds."""
+        """Return whether a server outside the experiment is there. This may block for seconds."""
         if self._accept(destination):
             return False
         if isinstance(destination, Address) and not _is_local(destination.host):
@@ -279,7 +283,9 @@ def _answers_from_outside(destination: Destination) -> bool:
 
 def _short_name(path: str) -> str:
     """Return a name for connect(2), which takes only about 100 bytes."""
-    return path.replace("@", "\0") if path.startswith("@") else min(path, os.path.relpath(path), key=len)
+    if path.startswith("@"):  # An abstract socket, which has no file.
+        return path.replace("@", "\0")
+    return min(path, os.path.relpath(path), key=len)
 
 
 def _matches(destination: Destination, pattern: str) -> bool:
@@ -329,8 +335,13 @@ def _unix_sockets(pids: Iterable[int]) -> Iterator[tuple[str, str]]:
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)
             for each in process.net_connections("unix"):
-                yield _real_name(str(each.laddr or ""), process.cwd()), _real_name(str(each.raddr or ""), process.cwd())
+                local = _real_name(str(each.laddr or ""), process.cwd())
+                remote = _real_name(str(each.raddr or ""), process.cwd())
+                yield local, remote
 
 
 def _real_name(name: str, folder: str) -> str:
-    return name if name[:1] in ("", "@") else os.path.realpath(os.path.join(folder, name))
+    """Return the real path of a Unix socket. An unnamed or abstract socket has none, and keeps its name."""
+    if not name or name.startswith("@"):
+        return name
+    return os.path.realpath(os.path.join(folder, name))

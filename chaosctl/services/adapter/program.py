@@ -97,7 +97,7 @@ class Program(System):
     # Starting the node
 
     def run_once_programs(self) -> None:
-        """Raises Refused if one fails."""
+        """Run the programs that must finish before any other starts. Raises Refused if one fails."""
         if self.options.once_before_start:
             self._write_files(self.options.files)
             self._run_once(self.options.once_before_start)
@@ -140,7 +140,7 @@ class Program(System):
         # may need it in order to start.
         session.close()
         if not self._shows_readiness(response):
-            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
         return True
 
     def _has_worker_started(self) -> bool:
@@ -183,7 +183,7 @@ class Program(System):
         # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
         # first, because the setup may be what creates the account.
         if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
-            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
 
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
         timeout_s = self.options.setup_timeout
@@ -238,15 +238,15 @@ class Program(System):
                 return self._query_command(words)
             case LeaderQuery():
                 assert self.options.leader, "only a service with that request is asked"
-                return [
-                    session.describe(session.send(self.options.leader, session.logged_in_values(), max_redirects=0))
-                ]
+                response = session.send(self.options.leader, session.logged_in_values(), max_redirects=0)
+                return [session.describe(response)]
             case SqliteQuery(since_s, among):
                 return [*self._sqlite_files(since_s, among)]
 
     def _sqlite_files(self, since_s: float, among: list[str]) -> list[str]:
         if container := self.node.container:
-            source, places = Path(sqlite_files.__file__).read_text(), among or [sqlite_files.CONTAINER_ROOT]
+            source = Path(sqlite_files.__file__).read_text()
+            places = among or [sqlite_files.CONTAINER_ROOT]
             return container.run_python_beside(source, str(since_s), *places, timeout_s=MAX_QUERY_S).splitlines()
         return sqlite_files.written_since(since_s, among or self._places())
 

@@ -142,9 +142,10 @@ class ConnectionPool:
         try:
             while not is_acquired:
                 is_new = not self._idle
-                connection = (
-                    BackendConnection(self._connector, self._limiter, self._link) if is_new else self._idle.pop()
-                )
+                if is_new:
+                    connection = BackendConnection(self._connector, self._limiter, self._link)
+                else:
+                    connection = self._idle.pop()
                 try:
                     await connection.call(first_call, *arguments)
                     is_acquired = True

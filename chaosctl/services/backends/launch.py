@@ -21,7 +21,9 @@ def database_address(kind: str, folder: Path) -> str:
         # An abstract socket, because not all threads see a small disk that is mounted on the folder. The colon makes it
         # look like a Windows path, so psycopg tries no DNS lookup.
         return f"@:chaosctl-{secrets.token_hex(8)}"
-    return str(short_path(folder) / ("" if kind == "postgresql" else "socket"))  # PostgreSQL names the file itself.
+    if kind == "postgresql":  # It names the file itself.
+        return str(short_path(folder))
+    return str(short_path(folder) / "socket")
 
 
 @dataclass(frozen=True)

@@ -112,7 +112,9 @@ class SqlDatabase:
     def _server_lock_timeout_s(self) -> float:
         """Return the lock timeout, rounded up to what the server can do. It is never 0, which would disable it."""
         step_s = self.dialect.lock_timeout_step_s
-        return step_s * max(1, ceil(round(self._clock.true_seconds(self._lock_timeout) / step_s, 6)))
+        timeout_s = self._clock.true_seconds(self._lock_timeout)
+        step_count = ceil(round(timeout_s / step_s, 6))  # Without `round`, a floating-point error could add a step.
+        return step_s * max(1, step_count)
 
     async def _begin(self, gid: str | None) -> BackendConnection:
         try:

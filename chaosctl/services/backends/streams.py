@@ -161,5 +161,7 @@ def acknowledge(client: Client, queue: str, entry_id: bytes) -> None:
 def _stream_entries(response: Any) -> list[Any]:
     """Return the entries of the one stream that was read: a list of pairs (RESP2) or a dict of lists (RESP3)."""
     if isinstance(response, dict):
-        return [entry for batches in response.values() for batch in batches for entry in batch]
-    return [entry for _, entries in response or () for entry in entries]
+        batches = [batch for stream_batches in response.values() for batch in stream_batches]
+    else:
+        batches = [batch for _stream, batch in response or ()]
+    return [entry for batch in batches for entry in batch]

@@ -47,10 +47,12 @@ def ranked_programs(tables: Mapping[str, TomlTable], services: Mapping[str, Comp
     """Return the programs that may be the entry. Where nothing else tells them apart, they keep the file's order."""
     stores = {name for name, table in tables.items() if stores_data(services[name], table.get("kind"))}
 
-    def doubts(name: str) -> tuple[bool, bool]:
-        return "build" not in services[name].settings, stores.isdisjoint(tables[name]["container"]["uses"])
+    def rank(name: str) -> tuple[bool, bool]:
+        is_built = "build" in services[name].settings
+        uses_store = not stores.isdisjoint(tables[name]["container"]["uses"])
+        return not is_built, not uses_store  # False sorts first.
 
-    return sorted((name for name in programs_among(tables) if name not in stores), key=doubts)
+    return sorted((name for name in programs_among(tables) if name not in stores), key=rank)
 
 
 def http_addresses(service: ComposeService) -> list[str]:
@@ -58,11 +60,13 @@ def http_addresses(service: ComposeService) -> list[str]:
     check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
     checked_ports = [int(port) for port in re.findall(r"http://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)", check)]
     ports = service.published_ports or service.exposed_ports or checked_ports
-    ports = [port for port in ports if port in checked_ports] or [
-        port for port in ports if port not in OTHER_PROTOCOL_PORTS
-    ]
-    return [f"http://{{listen:{port}}}" for port in _prefer(ports, lambda port: port not in DEBUGGER_PORTS)]
+    http_ports = [port for port in ports if port in checked_ports]
+    if not http_ports:
+        http_ports = [port for port in ports if port not in OTHER_PROTOCOL_PORTS]
+    http_ports = _prefer(http_ports, lambda port: port not in DEBUGGER_PORTS)
+    return [f"http://{{listen:{port}}}" for port in http_ports]
 
 
 def _prefer(items: list[Item], is_preferred: Callable[[Item], bool]) -> list[Item]:
+    """Return the preferred items, or all items if none is preferred."""
     return list(filter(is_preferred, items)) or items

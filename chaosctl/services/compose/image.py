@@ -12,7 +12,10 @@ from chaosctl.services.compose.project import ComposeService, Settings, read_sma
 
 INSPECT_TIMEOUT_S = 10
 
-_VARIABLE = re.compile(r"\$\{?(\w+)(?::?-([^}]*))?\}?")
+_VARIABLE = re.compile(r"\$\{?(?P<name>\w+)(?::?-(?P<default>[^}]*))?\}?")
+_LINE_CONTINUATION = re.compile(r"\\\s*\n")
+_INSTRUCTION = re.compile(r"(?m)^[ \t]*(\w+)[ \t]+(.*)")
+_COMMAND_WORD = re.compile(r"""[^\s"',\[\]]+""")  # Fits both `CMD a b` and `CMD ["a", "b"]`.
 _ASSIGNMENT = re.compile(r"""(\w+)[= ] *("[^"]*"|'[^']*'|\S*)""")
 
 
@@ -29,7 +32,8 @@ class Image(NamedTuple):
     @property
     def name(self) -> str:
         """The base without its registry, owner and tag: "redis"."""
-        return re.split("[:@]", self.base.rpartition("/")[2])[0]
+        _owner, _, name_and_tag = self.base.rpartition("/")
+        return re.split("[:@]", name_and_tag)[0]
 
 
 def image_of(service: ComposeService) -> Image:
@@ -45,8 +49,10 @@ def default_programs(image: str) -> list[str]:
     """Return the first words of an image's ENTRYPOINT and CMD, or none if no engine has it."""
     command = ["docker", "image", "inspect", "--format", "{{json .Config}}", "--", image]
     with suppress(OSError, subprocess.SubprocessError, ValueError):
-        settings = json.loads(subprocess.check_output(command, stderr=subprocess.DEVNULL, timeout=INSPECT_TIMEOUT_S))
-        return [words[0] for key in ("Entrypoint", "Cmd") if (words := (settings or {}).get(key))]
+        output = subprocess.check_output(command, stderr=subprocess.DEVNULL, timeout=INSPECT_TIMEOUT_S)
+        settings = json.loads(output) or {}
+        commands = [settings.get("Entrypoint"), settings.get("Cmd")]
+        return [words[0] for words in commands if words]
     return []
 
 
@@ -55,21 +61,22 @@ def _built_image(dockerfile: str, build: Settings) -> Image:
     arguments = {name: value for name, value in build.get("args", {}).items() if value is not None}
 
     def value_of(variable: re.Match[str]) -> str:
-        return arguments.get(variable[1]) or variable[2] or ""
+        return arguments.get(variable["name"]) or variable["default"] or ""
 
     stages = {"": Image("")}
     stage = ""
-    for instruction, raw_text in re.findall(r"(?m)^[ \t]*(\w+)[ \t]+(.*)", re.sub(r"\\\s*\n", " ", dockerfile)):
+    for instruction, raw_text in _INSTRUCTION.findall(_LINE_CONTINUATION.sub(" ", dockerfile)):
         text = _VARIABLE.sub(value_of, raw_text)
         assignments = {name: value.strip("\"'") for name, value in _ASSIGNMENT.findall(text)}
-        match instruction.upper(), [word for word in text.split() if not word.startswith("--")]:
+        words = [word for word in text.split() if not word.startswith("--")]
+        match instruction.upper(), words:
             case "ARG", _:
                 arguments |= {name: value for name, value in assignments.items() if name not in arguments}
             case "FROM", [base, *alias]:
                 stage = alias[-1].lower() if alias else ""
                 stages[stage] = stages.get(base.lower(), Image(base))
             case "CMD", _:
-                stages[stage] = stages[stage]._replace(command=tuple(re.findall(r"""[^\s"',\[\]]+""", text)))
+                stages[stage] = stages[stage]._replace(command=tuple(_COMMAND_WORD.findall(text)))
             case "ENV", _:
                 stages[stage] = stages[stage]._replace(environment=(*stages[stage].environment, *assignments.items()))
     return stages.get(build.get("target", stage).lower(), Image(""))

@@ -5,12 +5,11 @@ stays, and only the user leaves one out.
 """
 
 from collections.abc import Mapping
-from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.services.compose.project import ComposeProject, ComposeService
-from chaosctl.services.compose.safety import file_that_undoes, unsafe_settings, why_unsafe
+from chaosctl.services.compose.safety import UnsafeSetting, file_that_undoes, unsafe_settings, why_unsafe
 
 
 class Remedies(NamedTuple):
@@ -25,17 +24,27 @@ class Remedies(NamedTuple):
 
 
 def remedies_for(services: Mapping[str, ComposeService], project: ComposeProject) -> Remedies:
-    reasons = {name: why for name, service in services.items() if (why := why_unsafe(service, project))}
-    skipped = [name for name in reasons if services[name].settings.get("provider")]
-    settings = [each for name in reasons if name not in skipped for each in unsafe_settings(services[name], project)]
-    return Remedies(
-        reasons=[f"{services[name].name} {why}." for name, why in reasons.items()],
-        skipped=skipped,
-        second_file=file_that_undoes(settings) if settings else "",
-    )
+    reasons = []
+    skipped = []
+    settings_to_undo: list[UnsafeSetting] = []
+    for name, service in services.items():
+        why = why_unsafe(service, project)
+        if not why:
+            continue
+        reasons.append(f"{service.name} {why}.")
+        if service.settings.get("provider"):
+            skipped.append(name)
+        else:
+            settings_to_undo += unsafe_settings(service, project)
+    second_file = file_that_undoes(settings_to_undo) if settings_to_undo else ""
+    return Remedies(reasons, skipped, second_file)
 
 
 def free_file_name(folder: Path) -> Path:
     """Return where a second Compose file can be saved."""
-    files = (folder / f"chaos{f'-{number}' if number > 1 else ''}.yaml" for number in count(1))
-    return next(file for file in files if not file.exists())
+    file = folder / "chaos.yaml"
+    number = 1
+    while file.exists():
+        number += 1
+        file = folder / f"chaos-{number}.yaml"
+    return file

@@ -144,10 +144,11 @@ def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str
         settings.append(f"system.compose={toml_text([os.path.relpath(file, folder) for file in files])}")
     if remedies.skipped:
         settings.append(f"system.skip={toml_text([*_as_texts(system.get('skip')), *remedies.skipped])}")
-    purpose = "Then run" if remedies.second_file else "To leave out what is unsafe, run"
-    steps.append(f"{purpose}: {_command_with(settings)}")
     if remedies.second_file:
+        steps.append(f"Then run: {_command_with(settings)}")
         steps.append("If a tool cannot run that way, and your application does not need it, add it to `system.skip`.")
+    else:
+        steps.append(f"To leave out what is unsafe, run: {_command_with(settings)}")
     return "\n  ".join(steps)
 
 
@@ -177,7 +178,7 @@ def name_services(project: ComposeProject) -> dict[str, ComposeService]:
 
 def _name_in_experiment(name: str) -> str:
     """Return a name that can be a key of TOML and the target of a fault: "mail.v2" is "mail_v2", "all" is "all_"."""
-    name = re.sub(r"^(?=[^A-Za-z])", "s", name.replace(".", "_"))
+    name = re.sub(r"^(?=[^A-Za-z])", "s", name.replace(".", "_"))  # It must begin with a letter: "2fa" is "s2fa".
     return f"{name}_" if is_reserved_name(name) or name == SINGLE_SERVICE_NAME else name
 
 
@@ -271,7 +272,7 @@ def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_tim
         return
     container = table["container"]
     needed = [*container["needs"], *(other for other in tables if tables[other].get("kind"))]
-    for other in needed:  # The list grows.
+    for other in needed:  # The list grows, so the loop also visits what is needed indirectly.
         needed += [indirect for indirect in tables[other]["container"]["needs"] if indirect not in needed]
 
     own_name = f"{name}-before-start"

@@ -37,7 +37,7 @@ from chaosctl.support.errors import MissingRequirement, RunError
 
 OWNER_LABEL = "chaosctl.owner"
 
-OUR_TAG = re.compile(r"(chaosctl-[0-9a-f]{8}):")
+OUR_TAG = re.compile(r"(?P<owner>chaosctl-[0-9a-f]{8}):")
 
 MAX_REMOVAL_ROUNDS = 20
 ROUND_PAUSE_S = 0.5
@@ -139,7 +139,7 @@ def remove_labelled(engine: Engine, label: str, value: str) -> None:
         images = [name for name, owner in _owners_of_images(engine).items() if owner == value]
         if not (containers or networks or volumes or images):
             return
-        if round_number:
+        if round_number > 0:
             time.sleep(ROUND_PAUSE_S)
         _remove_each(remove_container, containers)
         _remove_each(engine.remove_network, networks)
@@ -163,7 +163,9 @@ def _remove_orphans(engine: Engine) -> None:
     filters = {"label": OWNER_LABEL}
     things = [*engine.networks(filters=filters), *(engine.volumes(filters=filters)["Volumes"] or ())]
     things += engine.containers(all=True, filters=filters)
-    for name in {*(thing["Labels"][OWNER_LABEL] for thing in things), *_owners_of_images(engine).values()}:
+    owners = {thing["Labels"][OWNER_LABEL] for thing in things}
+    owners.update(_owners_of_images(engine).values())
+    for name in owners:
         leases = engine.containers(all=True, filters={"name": f"^/{name}$"})
         if not any(map(_is_alive, leases)):
             _remove_owner(name)
@@ -174,7 +176,9 @@ def _owners_of_images(engine: Engine) -> dict[str, str]:
     owners: dict[str, str] = {}
     for image in engine.images(filters={"label": OWNER_LABEL}):
         tags = tags_of(image)
-        owners |= {tag: match[1] for tag in tags if (match := OUR_TAG.search(tag))}
+        for tag in tags:
+            if match := OUR_TAG.search(tag):
+                owners[tag] = match["owner"]
         if not tags:
             owners[image["Id"]] = image["Labels"][OWNER_LABEL]
     return owners
@@ -206,4 +210,5 @@ def _remove_each(remove: Callable[[str], object], names: list[str]) -> None:
 
 def _folder_of(owner: str) -> Path:
     """Return an owner's folder. The name may come from a label, which anybody can set, so only its end counts."""
-    return Path(tempfile.gettempdir(), f"chaosctl-{owner.rpartition('-')[2].replace('/', '')}")
+    _prefix, _, token = owner.rpartition("-")
+    return Path(tempfile.gettempdir(), "chaosctl-" + token.replace("/", ""))

@@ -57,7 +57,8 @@ async def images_for_services(engine: Engine, owner: Owner, project: IsolatedPro
     services = {service.name: service for service in project.services.values()}  # Each once, even with replicas.
     for name, service in services.items():
         builder = _builder_of(service, project.original)
-        image = images[name] = f"{owner.name}:{_recipe_of(builder)}" if builder else service.settings["image"]
+        image = f"{owner.name}:{_recipe_of(builder)}" if builder else service.settings["image"]
+        images[name] = image
         if _exists(engine, image):
             continue
         if builder:
@@ -88,7 +89,11 @@ def _recipe_of(builder: ComposeService) -> str:
 
 @asynccontextmanager
 async def _build_lock(builder: ComposeService) -> AsyncIterator[None]:
-    """Only one process can bind a name. In Linux's abstract namespace, it ends with that process and leaves no file."""
+    """Hold a lock that keeps other runs from building the same image.
+
+    The lock is the name of a socket, which only one process can bind. In Linux's abstract namespace, the name ends with
+    that process and leaves no file.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as lock:
         with progress.step(f"Waiting for another run to build {builder.name}"):
             while not lock.getsockname():
@@ -114,7 +119,8 @@ def _command_start_time() -> float:
     if sys.platform != "linux":
         raise NotImplementedError
     status = Path("/proc", os.environ.get(COMMAND_PID_VARIABLE, "self"), "stat").read_bytes()
-    since_boot_s = int(status.rpartition(b") ")[2].split()[START_TIME_FIELD]) / os.sysconf("SC_CLK_TCK")
+    _pid_and_name, _, fields = status.rpartition(b") ")
+    since_boot_s = int(fields.split()[START_TIME_FIELD]) / os.sysconf("SC_CLK_TCK")
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + since_boot_s
 
 
@@ -152,9 +158,8 @@ def _build_file(builder: ComposeService, project: IsolatedProject, tag: str, own
     service = {"image": tag, "build": build | {"labels": labels}}
     if "platform" in builder.settings:
         service["platform"] = builder.settings["platform"]
-    secrets = {
-        name: {key: secret[key] for key in ("file", "environment") if key in secret}
-        for name, secret in project.original.settings.get("secrets", {}).items()
-        if name in [use["source"] for use in build.get("secrets", ())]
-    }
+    secrets = {}
+    for name, secret in project.original.settings.get("secrets", {}).items():
+        if any(use["source"] == name for use in build.get("secrets", ())):
+            secrets[name] = {key: secret[key] for key in ("file", "environment") if key in secret}
     return {"name": project.name, "services": {builder.name: service}, "secrets": secrets}

@@ -73,7 +73,8 @@ class IsolatedProject:
 
     def _container(self, node: str, image: str, mounts: list[Settings]) -> Settings:
         settings = self.services[node].settings
-        return {key: settings[key] for key in PROGRAM_KEYS if settings.get(key) is not None} | {
+        kept = {key: settings[key] for key in PROGRAM_KEYS if settings.get(key) is not None}
+        return kept | {
             "image": image,
             "container_name": self.container_name(node),
             "labels": self.labels,
@@ -91,7 +92,9 @@ class IsolatedProject:
         settings = service.settings
         aliases = [] if service.is_one_off else [*service.host_names, *self._link_aliases(service)]
         socket_name = Path(self.anchor_socket(node)).name
-        return {key: settings[key] for key in NETWORK_KEYS if settings.get(key)} | {
+        networks = settings.get("networks") or ["default"]
+        kept = {key: settings[key] for key in NETWORK_KEYS if settings.get(key)}
+        return kept | {
             "image": image,
             "container_name": self.anchor_name(node),
             "labels": self.labels,
@@ -100,7 +103,7 @@ class IsolatedProject:
             "cap_add": ["NET_ADMIN", "NET_RAW"],
             "security_opt": ["label=disable"],  # SELinux would keep it from the folder of the sockets.
             "volumes": [_bind(socket_source, Mount(socket_source, Path("/sockets"), is_writable=True))],
-            "networks": {name: {"aliases": aliases} for name in settings.get("networks") or ["default"]},
+            "networks": {name: {"aliases": aliases} for name in networks},
             "dns": [anchor.NAME_SERVER],
             "dns_search": ["."],
             "sysctls": _sysctls(settings, of_network=True),
@@ -109,13 +112,21 @@ class IsolatedProject:
 
     def _link_aliases(self, service: ComposeService) -> list[str]:
         """Return the names that others give a service with `links: ["service:alias"]`."""
-        links = [link.partition(":") for other in self.services.values() for link in other.settings.get("links", ())]
-        return sorted({alias for name, _, alias in links if name == service.name and alias} - {*service.host_names})
+        aliases = set()
+        for other in self.services.values():
+            for link in other.settings.get("links", ()):
+                name, _, alias = link.partition(":")
+                if name == service.name and alias:
+                    aliases.add(alias)
+        return sorted(aliases.difference(service.host_names))
 
     def _first_node_in(self, volumes_from: str) -> str:
-        """Return "service:ro" of `volumes_from` with the name of a node."""
+        """Return an item of `volumes_from`, such as "service:ro", with the service replaced by its first node."""
         name, colon, mode = volumes_from.partition(":")
-        return next((node for node, service in self.services.items() if service.name == name), name) + colon + mode
+        for node, service in self.services.items():
+            if service.name == name:
+                return node + colon + mode
+        return volumes_from
 
 
 def _sysctls(service: Settings, *, of_network: bool) -> Settings:
@@ -125,5 +136,7 @@ def _sysctls(service: Settings, *, of_network: bool) -> Settings:
 
 def _bind(source: Path, mount: Mount) -> Settings:
     bind = {"type": "bind", "source": str(source), "target": str(mount.target), "read_only": not mount.is_writable}
+    if not mount.selinux:
+        return bind
     # Never "Z": replicas share a copy, and a label for one container would lock out the others.
-    return bind | ({"bind": {"selinux": "z", "create_host_path": True}} if mount.selinux else {})
+    return bind | {"bind": {"selinux": "z", "create_host_path": True}}

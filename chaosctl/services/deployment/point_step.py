@@ -39,10 +39,14 @@ BUSY_NS = 150 * NS_PER_MS
 """How long clients write before a step, so that it finds keys to overwrite and work that is not finished."""
 
 MAX_ROUND_NS = 50 * NS_PER_MS
+"""How long a round of writes waits for its answers."""
 
-FIRST_KEYS_NS, KEYS_GROWTH = 30 * NS_PER_MS, 1.5
+FIRST_KEYS_NS = 30 * NS_PER_MS
 """While they wait for a point, clients take new keys after this time, and then after ever longer ones. The crash thus
 finds data of each age that no later write hides, and a long wait still uses few keys."""
+
+KEYS_GROWTH = 1.5
+"""Each set of keys is used this many times as long as the one before."""
 
 MAX_RETURN_NS = 10 * NS_PER_S
 """How long the new majority may take to start, and then to serve. Some systems do neither until all nodes have met."""
@@ -65,9 +69,11 @@ class PointStep:
     """The first step of a run arms its point before clients write fast, because some points come only once."""
 
     def __post_init__(self) -> None:
-        recovery = self.recovery
-        self._clients, self._workload, self._members = recovery.clients, recovery.workload, recovery.members
-        self._clock, self._journal = recovery.clock, recovery.journal
+        self._clients = self.recovery.clients
+        self._workload = self.recovery.workload
+        self._members = self.recovery.members
+        self._clock = self.recovery.clock
+        self._journal = self.recovery.journal
 
     async def run(self) -> None:
         """Apply the faults, and return when all nodes are starting again."""
@@ -80,7 +86,8 @@ class PointStep:
         if lag:
             await self._wait_for_majority()
 
-        crashed = absence = None
+        crashed = None  # The latest crash of the chain.
+        absence = None  # The fault that keeps the witnesses down, from the first crash on.
         for position, crash in enumerate(faults):
             before = faults[position - 1] if position else None
             later = faults[position + 1 :]
@@ -109,7 +116,8 @@ class PointStep:
         self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None, *, stops_next: bool
     ) -> PlannedFault:
         """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
-        if not crashed and not (self.is_first and self.step.fault.file_point):
+        must_arm_at_once = self.is_first and self.step.fault.file_point
+        if not crashed and not must_arm_at_once:
             await self._write_for(BUSY_NS)
         if stops_next and not crash.file_point:  # A request after the restart could repair what the stop would lose.
             self._clients.is_load_paused = True
@@ -131,7 +139,9 @@ class PointStep:
         self._journal.activity.wait_for(f'the point "{crash.file_point}"', timeout_ns)
         if crashed:
             await self._clock.wait_while(lambda: self._members.is_any_starting() and not is_over())
-        deadline_ns = self._clock.now_ns() + (0 if crash.file_point.startswith(RECOVERY) else timeout_ns)
+        deadline_ns = self._clock.now_ns()
+        if not crash.file_point.startswith(RECOVERY):  # A point of the recovery has come by now, or never will.
+            deadline_ns += timeout_ns
         keys_ns = FIRST_KEYS_NS
         while not is_over() and (left_ns := deadline_ns - self._clock.now_ns()) > 0:
             await self._write_for(min(keys_ns, left_ns), until=is_over)
@@ -160,11 +170,13 @@ class PointStep:
 
     async def _write_for(self, length_ns: int, until: Callable[[], bool] = lambda: False) -> None:
         """Send rounds of writes. One that is held at the point keeps its place, and must not hold up the others."""
-        random, nodes = self.recovery.random, self._workload.nodes
+        random = self.recovery.random
+        nodes = self._workload.nodes
         end_ns = self._clock.now_ns() + length_ns
         while self._clock.now_ns() < end_ns and not until():
             live = [node for node in random.sample(nodes, len(nodes)) if self._members.is_live(node)]
-            if live and (count := PARALLEL_PROBES - self._clients.pending_probes) > 0:
+            count = PARALLEL_PROBES - self._clients.pending_probes
+            if live and count > 0:
                 for write, node in zip(self._workload.last_writes(count, random), cycle(live)):
                     self._clients.send_probe(write, node, to_any_node=True)
             await self._clock.sleep(POLL_NS)
@@ -178,11 +190,13 @@ class PointStep:
         """Return the minority that misses the writes, and the rest. A leader stays at first, to save an election."""
         if not any(isinstance(fault, Crash) and fault.sole_copy for fault in self.step.faults):
             return [], []
-        peers, leaders = self.majority.peers, self._members.leaders()
+        peers = self.majority.peers
+        leaders = self._members.leaders()
         if len(nodes) != 1 or nodes[0] not in peers:
             self._journal.event(NotTried, fault=f"sole_copy of {self.step.name}", why="its target is not one replica")
             return [], []
-        others = sorted((node for node in peers if node not in nodes), key=leaders.__contains__)
+        others = [node for node in peers if node not in nodes]
+        others.sort(key=lambda node: node in leaders)  # Leaders come last.
         count = len(peers) - majority(len(peers))
         return others[:count], others[count:]
 

@@ -46,7 +46,8 @@ class QueryTable(TableModel):
 
     def sources(self) -> dict[str, str | list[str]]:
         """Return the keys of QUERY_SOURCES that the file sets, with their values. A valid query has exactly one."""
-        return {key: source for key in QUERY_SOURCES if (source := getattr(self, key)) is not None}
+        sources = {key: getattr(self, key) for key in QUERY_SOURCES}
+        return {key: source for key, source in sources.items() if source is not None}
 
 
 class EffectQuery(QueryTable):
@@ -133,7 +134,8 @@ class ApplicationExperiment(ServiceExperiment):
     @classmethod
     def tables_with_secrets(cls, data: TomlTable, runs_programs: Callable[[object], bool]) -> dict[KeyPath, TomlTable]:
         tables = super().tables_with_secrets(data, runs_programs) | tables_at(data, "expect", ("effects", "pending"))
-        if isinstance(workload := data.get("workload"), dict) and "scenario" in workload:
+        workload = data.get("workload")
+        if isinstance(workload, dict) and "scenario" in workload:
             tables[("workload",)] = workload
         return tables
 

@@ -222,12 +222,12 @@ class _Replicas:
             yield PlannedStep("isolate-leader-with-follower", split, self._noticed_s())
 
     def _minority(self) -> list[str]:
-        """Of two nodes, one counts as the minority."""
+        """Return a minority of random size. Of two nodes, one counts as the minority."""
         largest = max(1, len(self.nodes) - majority(len(self.nodes)))
         return self.nodes[: self.random.randint(1, largest)]
 
     def _majority(self) -> list[str]:
-        """It has no node of a `_minority`, unless there are only two."""
+        """Return the smallest majority. It shares no node with a `_minority`, unless there are only two nodes."""
         return self.nodes[-majority(len(self.nodes)) :]
 
     def _isolation(self) -> Partition:
@@ -242,7 +242,7 @@ class _Replicas:
 
     def _delay(self, source: str, dest: list[TargetEntry]) -> PlannedStep:
         """Return a slow link: from a delay that only reorders messages, to one after which their terms are old."""
-        amount_s = round(MAX_DELAY_S * 10 ** self.random.uniform(-2, 0), 3)
+        amount_s = round(MAX_DELAY_S * 10 ** self.random.uniform(-2, 0), 3)  # From 1% to 100%, on a log scale.
         return PlannedStep(
             "slow-node", Delay(source=source, dest=dest, amount=Range(amount_s, amount_s)), self._noticed_s()
         )
@@ -254,7 +254,8 @@ class _Replicas:
         return NOTICED_S.draw(self.random)
 
     def _absence_s(self) -> float:
-        return (LAG_S if self.random.random() < LAG_SHARE else NOTICED_S).draw(self.random)
+        lengths = LAG_S if self.random.random() < LAG_SHARE else NOTICED_S
+        return lengths.draw(self.random)
 
 
 def _actions_without_restart(plan: Sequence[PlannedStep], system: ServiceSystem) -> list[PlannedStep]:

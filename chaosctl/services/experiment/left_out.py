@@ -22,7 +22,8 @@ _EXCLUDED_BY_PROMISE = {"no-fsync": ("power-cut", "hold-syncs"), "no-durability"
 
 def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
     """Return the reason for each step that does not suit the system or its promises."""
-    system, promises = experiment.system, experiment.expect.promises
+    system = experiment.system
+    promises = experiment.expect.promises
     reasons: dict[str, str] = {}
     for promise, steps in _EXCLUDED_BY_PROMISE.items():
         if promise in promises:
@@ -34,9 +35,10 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
     if transport_of(experiment) == "packets":
         reasons.setdefault("half-open", _NEEDS_STREAMS)
 
-    if elects and len(system.leader_candidates()) > 1 and "no-failover" in promises:
+    has_election = elects and len(system.leader_candidates()) > 1
+    if has_election and "no-failover" in promises:
         reasons["takeover"] = 'the file says promise = "no-failover"'
-    elif elects and len(system.leader_candidates()) > 1:
+    elif has_election:
         if not failover_peers(experiment):
             reasons["miss-election"] = "it needs three nodes that elect among themselves"
         if system.compose:
@@ -51,8 +53,11 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
 def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> list[str]:
     """Return the kinds of fault that an experiment lacks, except those that `left_out` explains."""
     tried = {fault.kind for fault in experiment.faults}
-    tried |= {"power-cut" for fault in experiment.faults if isinstance(fault, Crash) and fault.disk == POWER_CUT}
-    meaningless = {"stall", "disconnect", "command", "operator", "disk", *([] if experiment.has_labels else ["status"])}
+    if any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
+        tried.add("power-cut")
+    meaningless = {"stall", "disconnect", "command", "operator", "disk"}
+    if not experiment.has_labels:
+        meaningless.add("status")
     kinds = [kind for kind in (*FAULTS, "power-cut") if kind not in {*tried, *left_out, *meaningless}]
     kinds += ["slow disks", "disk errors", "damaged files"]
     if not any(map(is_clean_stop, experiment.faults)):
@@ -65,7 +70,8 @@ def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
 
     That promise excuses the loss of recent writes, and not a store that never starts again.
     """
-    promises, system = experiment.expect.promises, experiment.system
+    promises = experiment.expect.promises
+    system = experiment.system
     is_planned = any(fault.adaptive for fault in experiment.faults)
     is_search = experiment.generated.drawn_faults or experiment.has_file_point
     if "no-fsync" not in promises or "no-power-safety" in promises or not is_planned or is_search:
@@ -80,12 +86,13 @@ def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
 
 def watched_services(system: ServiceSystem) -> list[str]:
     """Return the services whose crash points `explore` tries: the user's programs, or the server that is tested."""
-    return [
-        name
-        for name, service in system.services.items()
-        if (service.start or service is system.tested_server)
-        and not (service.once or service.stub or service.leave_out or service.container)
-    ]
+    names = []
+    for name, service in system.services.items():
+        if service.once or service.stub or service.leave_out or service.container:
+            continue
+        if service.start or service is system.tested_server:
+            names.append(name)
+    return names
 
 
 def why_no_crash_points(experiment: ServiceExperiment) -> str:
@@ -99,14 +106,15 @@ def why_no_crash_points(experiment: ServiceExperiment) -> str:
 
 def own_clusters(experiment: ServiceExperiment) -> list[str]:
     """Return the user's programs whose replicas talk to each other, such as a primary and its standby."""
-    programs = {} if experiment.has_own_requests else experiment.system.services
-    return [
-        name
-        for name, service in programs.items()
-        if has_peers(experiment.system, name)
-        and service.start
-        and not (service.stub or service.leave_out or service.container)
-    ]
+    if experiment.has_own_requests:
+        return []
+    names = []
+    for name, service in experiment.system.services.items():
+        if service.stub or service.leave_out or service.container:
+            continue
+        if service.start and has_peers(experiment.system, name):
+            names.append(name)
+    return names
 
 
 def action_label(system: ServiceSystem, service: str, name: str) -> str:

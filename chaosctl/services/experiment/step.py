@@ -31,7 +31,7 @@ from chaosctl.faults.partition import Partition
 from chaosctl.node.file_points import describe_point
 
 NEVER = When(point="write *:pre", nth=10**9)
-"""A crash that waits for this only makes clients write, for as long as any other one would wait for its point."""
+"""A point that never comes. Its step only makes clients write, until the wait for the point times out."""
 
 
 class FaultStep(NamedTuple):
@@ -62,11 +62,13 @@ class FaultStep(NamedTuple):
         return isinstance(last, Crash) and bool(last.file_point and last.target)
 
     def followed_by(self, fault: Crash | Operator) -> "FaultStep":
-        return self._replace(later=(*self.later, cast("Crash", fault))) if self.second else self._replace(second=fault)
+        if not self.second:
+            return self._replace(second=fault)
+        return self._replace(later=(*self.later, cast("Crash", fault)))
 
     @property
     def name(self) -> str:
-        """That of its last fault, which is also the one that a report blames."""
+        """The name of its last fault, which is also the one that a report blames."""
         return self.faults[-1].name or ""
 
     @property
@@ -121,15 +123,19 @@ def steps_of(faults: Sequence[FaultTable]) -> list[FaultStep]:
 
 
 def _joins(step: FaultStep, fault: Crash | Operator) -> bool:
+    """Return whether a fault forms a pair or a chain with the step before it."""
     if not step.followed_by(fault).is_chain:
         return not step.second and _form_pair(step.fault, fault)
-    return fault.at is not None and all(
-        isinstance(each, Crash | Operator)
-        and (each.at, each.target) == (fault.at, fault.target)
-        and (each.when is None or FaultStep(each).is_chain)
-        and not each.is_failover()
-        for each in step.faults
-    )
+    if fault.at is None:
+        return False
+    for earlier in step.faults:
+        if not isinstance(earlier, Crash | Operator) or earlier.is_failover():
+            return False
+        if (earlier.at, earlier.target) != (fault.at, fault.target):
+            return False
+        if earlier.when is not None and not FaultStep(earlier).is_chain:  # Only a point of its files may trigger it.
+            return False
+    return True
 
 
 def _form_pair(first: FaultTable, second: Crash | Operator) -> bool:

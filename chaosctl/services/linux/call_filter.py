@@ -89,21 +89,37 @@ OPEN_CHANGES = os.O_CREAT | os.O_TRUNC
 UNFILTERED = 0x6B636F6C
 """An arbitrary mark. A `clock_gettime` that has it as its sixth argument does not wait."""
 
+ARGUMENT_BYTES = 8
+
+
+class _FilterRule(NamedTuple):
+    """struct sock_filter: one instruction. A jump skips a number of rules, depending on the result of its test."""
+
+    code: int
+    skip_if_true: int = 0
+    skip_if_false: int = 0
+    value: int = 0
+
+
+def _load_argument(index: int) -> _FilterRule:
+    return _FilterRule(LOAD, value=ARGUMENTS_OFFSET + ARGUMENT_BYTES * index)
+
+
 EXEMPTIONS = {
-    "clock_gettime": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 5), (JUMP_IF_EQUAL, 1, 0, UNFILTERED)],
+    "clock_gettime": [_load_argument(5), _FilterRule(JUMP_IF_EQUAL, value=UNFILTERED, skip_if_true=1)],
     "futex": [  # Only one with a deadline on the wall clock waits.
-        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 1),
-        (JUMP_IF_SET, 0, 3, FUTEX_CLOCK_REALTIME),
-        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 3),
-        (JUMP_IF_EQUAL, 1, 0, 0),
+        _load_argument(1),
+        _FilterRule(JUMP_IF_SET, value=FUTEX_CLOCK_REALTIME, skip_if_false=3),
+        _load_argument(3),
+        _FilterRule(JUMP_IF_EQUAL, value=0, skip_if_true=1),
     ],
-    "open": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 1), (JUMP_IF_SET, 0, 1, OPEN_CHANGES)],
-    "openat": [(LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 2), (JUMP_IF_SET, 0, 1, OPEN_CHANGES)],
+    "open": [_load_argument(1), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
+    "openat": [_load_argument(2), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
     "mmap": [  # Only one through which a program can change a file waits.
-        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 2),
-        (JUMP_IF_SET, 0, 3, PROT_WRITE),
-        (LOAD, 0, 0, ARGUMENTS_OFFSET + 8 * 3),
-        (JUMP_IF_SET, 0, 1, MAP_SHARED),
+        _load_argument(2),
+        _FilterRule(JUMP_IF_SET, value=PROT_WRITE, skip_if_false=3),
+        _load_argument(3),
+        _FilterRule(JUMP_IF_SET, value=MAP_SHARED, skip_if_false=1),
     ],
 }
 """Rules that let a call pass, by skipping the rule that follows them."""
@@ -146,16 +162,17 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
     numbers = {name: number for number, name in _call_names().items()}
     seccomp = numbers["seccomp"]
-    allow = (RETURN, 0, 0, RET_ALLOW)
-    rules = [  # A jump says how many rules to skip if the values are equal, and how many if not.
-        (LOAD, 0, 0, ARCHITECTURE_OFFSET),
-        (JUMP_IF_EQUAL, 1, 0, ARCHITECTURES[platform.machine()]),
+    allow = _FilterRule(RETURN, value=RET_ALLOW)
+    wait = _FilterRule(RETURN, value=RET_USER_NOTIF)
+    rules = [
+        _FilterRule(LOAD, value=ARCHITECTURE_OFFSET),
+        _FilterRule(JUMP_IF_EQUAL, value=ARCHITECTURES[platform.machine()], skip_if_true=1),
         allow,
-        (LOAD, 0, 0, NUMBER_OFFSET),
+        _FilterRule(LOAD, value=NUMBER_OFFSET),
     ]
     for name in numbers.keys() & calls:
-        of_call = [*EXEMPTIONS.get(name, ()), (RETURN, 0, 0, RET_USER_NOTIF), allow]
-        rules += [(JUMP_IF_EQUAL, 0, len(of_call), numbers[name]), *of_call]
+        of_call = [*EXEMPTIONS.get(name, ()), wait, allow]
+        rules += [_FilterRule(JUMP_IF_EQUAL, value=numbers[name], skip_if_false=len(of_call)), *of_call]
     rules.append(allow)
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
@@ -171,7 +188,8 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
 
 def signals_interrupt_held_calls() -> bool:
     """Return whether even SIGSTOP takes a call away from us that we have already received, as before Linux 5.19."""
-    return tuple(map(int, re.findall(r"[0-9]+", platform.release())[:2])) < (5, 19)
+    version = [int(number) for number in re.findall(r"[0-9]+", platform.release())]
+    return version[:2] < [5, 19]
 
 
 def next_call(filter_fd: int) -> SystemCall | None:
@@ -219,7 +237,8 @@ def _respond(filter_fd: int, call: SystemCall, error_number: int, flags: int, re
 @cache
 def _call_names() -> dict[int, str]:
     column = list(ARCHITECTURES).index(platform.machine())
-    return {number: name for name, numbers in CALL_NUMBERS.items() if (number := numbers[column]) is not None}
+    numbers = {name: row[column] for name, row in CALL_NUMBERS.items()}
+    return {number: name for name, number in numbers.items() if number is not None}
 
 
 def _control(filter_fd: int, request: int, data: bytes) -> bytes:
@@ -238,8 +257,9 @@ def _read_destination(thread_id: int, socket_fd: int, pointer: int, length: int)
         address = os.pread(memory.fileno(), min(length, MAX_ADDRESS_BYTES), pointer)
     (family,) = struct.unpack_from("=H", address)
     if family in (socket.AF_INET, socket.AF_INET6):
+        port = int.from_bytes(address[2:4])  # The offsets are those of struct sockaddr_in and sockaddr_in6.
         host = address[4:8] if family == socket.AF_INET else address[8:24]
-        return Address(socket.inet_ntop(family, host).removeprefix("::ffff:"), int.from_bytes(address[2:4]))
+        return Address(socket.inet_ntop(family, host).removeprefix("::ffff:"), port)
     if family != socket.AF_UNIX:
         return None
     name = os.fsdecode(address[2:])

@@ -4,8 +4,8 @@ There are three. `TcpProxy` forwards byte streams between programs of this machi
 containers. `SwitchedNetwork` forwards IP packets. Each gets a `Run`, whose parts are declared here because this package
 cannot import the runner.
 
-A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
-a fault at a label, or start a fault when such a message passes. Only the two proxies use labels.
+A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". A fault can select
+messages by their label, or start when such a message passes. Only the two proxies use labels.
 """
 
 from abc import ABC, abstractmethod

@@ -49,7 +49,12 @@ class DiskErrors:
     def set_fault(self, fault: Disk) -> None:
         self._has_reported = False
         self._failed_syncs = {}
-        self._error_number = errno.EIO if fault.fsync_error else errno.ENOSPC if fault.full else 0
+        if fault.fsync_error:
+            self._error_number = errno.EIO
+        elif fault.full:
+            self._error_number = errno.ENOSPC
+        else:
+            self._error_number = 0
 
     def intercept(self, filter_fd: int, call: SystemCall) -> bool:
         """Answer a call that the fault hits, and return whether it was one."""
@@ -84,14 +89,17 @@ class DiskErrors:
         # We do not see writes through a mapping, and a success would be a lie that Linux does not tell.
         if not stat.S_ISREG(status.st_mode) or os.fsencode(path) in (process / "maps").read_bytes():
             return False
-        pid = int((process / "status").read_bytes().partition(b"\nTgid:")[2].split()[0])
+        _, _, after_label = (process / "status").read_bytes().partition(b"\nTgid:")  # The process of this thread.
+        pid = int(after_label.split()[0])
         this_sync = (pid, call.arguments[0] & INT_MASK, status.st_ino, status.st_size, status.st_ctime_ns)
-        last_sync, self._failed_syncs[path] = self._failed_syncs.get(path), this_sync
+        last_sync = self._failed_syncs.get(path)
+        self._failed_syncs[path] = this_sync
         return last_sync == this_sync
 
 
 def _descriptor_link(call: SystemCall) -> str:
-    return f"/proc/{call.thread_id}/fd/{call.arguments[SPACE_CALLS.get(call.name, 0)] & INT_MASK}"
+    descriptor = call.arguments[SPACE_CALLS.get(call.name, 0)] & INT_MASK
+    return f"/proc/{call.thread_id}/fd/{descriptor}"
 
 
 def path_of(call: SystemCall) -> str:

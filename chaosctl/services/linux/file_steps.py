@@ -29,7 +29,9 @@ class _PathArgument(NamedTuple):
     folder: int | None = None
 
 
-_FIRST, _AT_FIRST, _AT_THIRD = _PathArgument(0), _PathArgument(1, folder=0), _PathArgument(3, folder=2)
+_FIRST = _PathArgument(0)
+_AT_FIRST = _PathArgument(1, folder=0)
+_AT_THIRD = _PathArgument(3, folder=2)
 
 _OPENS = {"open": _FIRST, "creat": _FIRST, "openat": _AT_FIRST, "openat2": _AT_FIRST}
 _CREATIONS = {
@@ -67,7 +69,8 @@ def step_of(call: SystemCall, data_folder: str) -> FileStep | UnseenWrites | Non
     if call.name in _QUEUES:
         return UnseenWrites(_QUEUES[call.name])
     if call.name == "mmap":
-        path = _inside(os.readlink(f"/proc/{call.thread_id}/fd/{call.arguments[4] & INT_MASK}"), data_folder)
+        descriptor = call.arguments[4] & INT_MASK
+        path = _inside(os.readlink(f"/proc/{call.thread_id}/fd/{descriptor}"), data_folder)
         return UnseenWrites("mmap", path) if path else None
     if call.name in _RENAMES:
         old, new = (_read_path(call, argument) for argument in _RENAMES[call.name])
@@ -81,34 +84,50 @@ def step_of(call: SystemCall, data_folder: str) -> FileStep | UnseenWrites | Non
 
 
 def _change_of(call: SystemCall) -> tuple[FileCall | None, str]:
-    """Return what a call does to which file. Many programs create a folder that they have, or remove a missing file."""
+    """Return the kind of change and its file. The kind is None if nothing changes, as in removing a missing file."""
+    kind: FileCall | None = None
     if call.name in _OPENS:
         flags = _open_flags(call)
         path = os.path.realpath(_read_path(call, _OPENS[call.name])) if flags & OPEN_CHANGES else ""
-        if not os.path.exists(path):
-            return "create" if flags & os.O_CREAT else None, path
-        return "truncate" if flags & os.O_TRUNC and not flags & os.O_EXCL else None, path
-    if call.name in _CREATIONS:
+        exists = os.path.exists(path)
+        if not exists and flags & os.O_CREAT:
+            kind = "create"
+        elif exists and flags & os.O_TRUNC and not flags & os.O_EXCL:
+            kind = "truncate"
+    elif call.name in _CREATIONS:
         path = _read_path(call, _CREATIONS[call.name])
-        return None if os.path.lexists(path) else "create", path
-    if call.name in _REMOVALS:
+        if not os.path.lexists(path):
+            kind = "create"
+    elif call.name in _REMOVALS:
         path = _read_path(call, _REMOVALS[call.name])
-        return "unlink" if os.path.lexists(path) else None, path
-    if call.name == "truncate":
-        return "truncate", os.path.realpath(_read_path(call, _FIRST))
-    return "truncate" if call.name == "ftruncate" else "write" if call.name in SPACE_CALLS else "sync", path_of(call)
+        if os.path.lexists(path):
+            kind = "unlink"
+    elif call.name == "truncate":
+        path = os.path.realpath(_read_path(call, _FIRST))
+        kind = "truncate"
+    elif call.name == "ftruncate":
+        path = path_of(call)
+        kind = "truncate"
+    else:
+        path = path_of(call)
+        kind = "write" if call.name in SPACE_CALLS else "sync"
+    return kind, path
 
 
 def _open_flags(call: SystemCall) -> int:
     if call.name == "creat":
         return OPEN_CHANGES
     argument = call.arguments[_OPENS[call.name].path + 1]
-    return struct.unpack("=Q", _read_memory(call, argument, 8))[0] if call.name == "openat2" else argument
+    if call.name != "openat2":
+        return argument
+    (flags,) = struct.unpack("=Q", _read_memory(call, argument, 8))  # The first field of a struct open_how.
+    return int(flags)
 
 
 def _read_path(call: SystemCall, argument: _PathArgument) -> str:
     """Return an absolute path. A link at its end is not followed, because a rename or an unlink affects the link."""
-    name = os.fsdecode(_read_memory(call, call.arguments[argument.path], MAX_PATH_BYTES).partition(b"\0")[0])
+    memory = _read_memory(call, call.arguments[argument.path], MAX_PATH_BYTES)
+    name = os.fsdecode(memory.partition(b"\0")[0])
     if not os.path.isabs(name):
         folder_fd = AT_FDCWD if argument.folder is None else call.arguments[argument.folder] & INT_MASK
         link = "cwd" if folder_fd == AT_FDCWD else f"fd/{folder_fd}"

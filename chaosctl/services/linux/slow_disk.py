@@ -14,7 +14,7 @@ import stat
 import threading
 import time
 from collections.abc import Callable
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from chaosctl.services.linux.call_filter import INT_MASK, SystemCall, answer
 from chaosctl.support.capabilities import access_to_process
@@ -40,6 +40,13 @@ DISK_CALLS = frozenset((*SYNCS, *SYNC_FLAGS, *WRITES))
 SYNC_CALLS = DISK_CALLS.difference(WRITES)
 
 
+class _HeldSync(NamedTuple):
+    """A call that waits for the slow disk."""
+
+    call: SystemCall
+    began_s: float
+
+
 class SlowDisk:
     """Answers the `calls` of one node. It calls `report_effect` for the first sync that each delay holds back."""
 
@@ -48,9 +55,7 @@ class SlowDisk:
         self._report_effect = report_effect
         self._delay_s = 0.0
         self._has_reported = False
-        self._held: dict[
-            int, tuple[SystemCall, float]
-        ] = {}  # For each thread that waits: its call, and when that began.
+        self._held: dict[int, _HeldSync] = {}  # By the thread that waits.
         self._changed = threading.Condition()
 
     def set_delay(self, delay_s: float) -> None:
@@ -65,7 +70,7 @@ class SlowDisk:
             answer(filter_fd, call)
             return
         with self._changed:
-            self._held[call.thread_id] = (call, time.monotonic())
+            self._held[call.thread_id] = _HeldSync(call, time.monotonic())
             self._changed.notify()
 
     def release_forever(self, filter_fd: int) -> NoReturn:
@@ -78,8 +83,9 @@ class SlowDisk:
                 if self._delay_s and not self._has_reported:
                     self._has_reported = True
                     self._report_effect()
-                call, began_s = min(self._held.values(), key=lambda held: held[1])
-                if (left_s := began_s + self._delay_s - time.monotonic()) > 0:
+                call, began_s = min(self._held.values(), key=lambda held: held.began_s)
+                left_s = began_s + self._delay_s - time.monotonic()
+                if left_s > 0:
                     self._changed.wait(min(left_s, threading.TIMEOUT_MAX))
                 else:
                     del self._held[call.thread_id]
@@ -100,7 +106,8 @@ def _is_synchronous_file(thread_id: int, descriptor: int) -> bool:
             if not stat.S_ISREG(os.stat(f"/proc/{thread_id}/fd/{descriptor}").st_mode):
                 return False
             with open(f"/proc/{thread_id}/fdinfo/{descriptor}", "rb") as info:
-                flags = int(info.read().partition(b"flags:")[2].split()[0], 8)
+                _, _, after_label = info.read().partition(b"flags:")
+                flags = int(after_label.split()[0], base=8)
     except OSError:  # The descriptor is not open, or the process has ended or hides its files.
         return False
     return bool(flags & os.O_DSYNC)  # O_SYNC includes this bit.

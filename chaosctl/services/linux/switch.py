@@ -227,7 +227,8 @@ class Switch:
             dest = self._node_by_ip.get(packet[DEST_IP])
             if self._power_cuts.is_leftover(source, dest, packet):
                 continue
-            for receiver in [dest] if dest else self._group_receivers(source, packet):
+            receivers = [dest] if dest else self._group_receivers(source, packet)
+            for receiver in receivers:
                 self._reached_nodes.add(receiver)
                 packet_id = next(self._packet_ids) if self._held_bytes < MAX_QUEUE_BYTES else NOT_KEPT
                 message = MessageInTransit(packet_id, source, receiver, type=TCP_DATA, size=len(packet))
@@ -239,7 +240,9 @@ class Switch:
         address = IPv4Address(packet[DEST_IP])
         is_for_group = address in GROUP_ADDRESSES or address == NODE_ADDRESSES.broadcast_address
         is_from_kernel = packet[IP_START + IP_PROTOCOL_OFFSET] == IPPROTO_IGMP  # No fault may count that as its effect.
-        return [node for node in self._interfaces if node != source] if is_for_group and not is_from_kernel else []
+        if is_from_kernel or not is_for_group:
+            return []
+        return [node for node in self._interfaces if node != source]
 
     def _carry_out(self, message: MessageInTransit, delivery: Delivery, packet: bytes, now_ns: int) -> None:
         """Do what the network has decided. As in netem, packets may overtake, and the receiver's TCP sorts its own."""

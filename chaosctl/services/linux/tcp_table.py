@@ -113,4 +113,6 @@ def _decode_host(digits: str) -> IPv4Address | IPv6Address:
         packed += struct.pack("=I", int(digits[start : start + HEX_DIGITS_PER_WORD], 16))
 
     address = ip_address(packed)
-    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
+    if isinstance(address, IPv6Address) and address.ipv4_mapped:
+        return address.ipv4_mapped
+    return address

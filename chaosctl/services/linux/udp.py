@@ -41,11 +41,12 @@ async def watch_for_udp(
     """Look after each interval, and call `run.saw_udp` with each sign of UDP between nodes."""
     with ExitStack() as resources:
         owners = resources.enter_context(closing(SocketOwners(run.root_pids, loopback)))
-        looks = _read_table(loopback, owners) if sys.platform == "linux" else _ask_processes(run.root_pids)
+        snapshots = _read_table(loopback, owners) if sys.platform == "linux" else _ask_processes(run.root_pids)
         signs = _Signs(loopback, mappings, resources)
         for interval_s in intervals_s:
             await trio.sleep(interval_s)
-            for use in signs.among(await trio.to_thread.run_sync(looks.__next__)):
+            sockets = await trio.to_thread.run_sync(snapshots.__next__)
+            for use in signs.among(sockets):
                 run.saw_udp(use)
 
 
@@ -118,13 +119,15 @@ def _read_table(loopback: Loopback, owners: SocketOwners) -> Iterator[set[_NodeS
         rows = {row.inode: row for row in parse_tcp_table(loopback.udp_table())}
         nodes |= owners.nodes_by_inode(rows.keys() - nodes.keys())
         nodes = {inode: nodes.get(inode) for inode in rows}
-        yield {
-            _NodeSocket(node, row.local_port, row.remote_port) for row in rows.values() if (node := nodes[row.inode])
-        }
+        sockets = set()
+        for inode, row in rows.items():
+            if node := nodes[inode]:
+                sockets.add(_NodeSocket(node, row.local_port, row.remote_port))
+        yield sockets
 
 
 def _ask_processes(root_pids: RootPids) -> Iterator[set[_NodeSocket]]:
-    """The same for macOS, where only root may read the table of all sockets."""
+    """Yield the UDP sockets of all nodes on macOS, where only root may read the table of all sockets."""
     while True:
         sockets = set()
         for node, root in root_pids().items():

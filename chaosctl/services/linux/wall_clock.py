@@ -77,7 +77,8 @@ class WallClock:
             with self._lock:
                 offset_ns = self._read_offset()
                 if offset_ns != self._offset_ns or time.monotonic() > due_s:
-                    self._offset_ns, due_s = offset_ns, time.monotonic() + REPEAT_S
+                    self._offset_ns = offset_ns
+                    due_s = time.monotonic() + REPEAT_S
                     if self._step_all(abort) and offset_ns:
                         self._report(offset_ns)
                 while self._waits:  # A futex may wake for no reason. Its thread looks why, and waits again.
@@ -85,7 +86,8 @@ class WallClock:
 
     def handle(self, filter_fd: int, call: SystemCall) -> None:
         """Answer one of CLOCK_CALLS."""
-        # After an error, the kernel rejects a bad pointer, and `_step_all` a process that is closed to us.
+        # After an error here, the call goes on as it is. If its pointer is bad, the kernel rejects it. If the process
+        # denies us access, `_step_all` reports that.
         with self._lock, suppress(OSError, OverflowError, struct.error):
             if call.name == "arch_prctl":
                 vdso.patch(call.thread_id, self._offset_ns)
@@ -95,7 +97,8 @@ class WallClock:
         return answer(filter_fd, call)
 
     def _answer_with_offset(self, filter_fd: int, call: SystemCall, memory: int) -> None:
-        now = seconds, nanoseconds = divmod(time.time_ns() + self._offset_ns, NS_PER_S)
+        seconds, nanoseconds = divmod(time.time_ns() + self._offset_ns, NS_PER_S)
+        now = (seconds, nanoseconds)
         match call.name, call.arguments:
             case "futex", [_, operation, _, deadline, *_] if operation & FUTEX_COMMAND_MASK == FUTEX_WAIT_BITSET:
                 if now < TIMESPEC.unpack(os.pread(memory, TIMESPEC.size, deadline)):
@@ -128,7 +131,10 @@ class WallClock:
         return has_stepped
 
     def _is_closed_to_us(self, pid: int) -> bool:
-        """Try again, because a process also denies access while it changes its user or exits, and as a zombie."""
+        """Return whether a process keeps denying access to its memory.
+
+        One error proves nothing, because a process also denies it while it changes its user or exits, and as a zombie.
+        """
         for _ in range(MAX_ATTEMPTS):
             try:
                 if Path(f"/proc/{pid}/cmdline").read_bytes():

@@ -82,13 +82,16 @@ class Relay:
         request.log_mark = LogMark(self._members)
         if request.http is None:
             row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
-            return Reply("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
+            if row.type == "ok":
+                return Reply("ok", row, None)
+            return Reply("refused" if row.refused else "error", row, None)
 
         name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
         file = self._members.data_directory(node).with_name(name).absolute()
         response_file = file.with_suffix(".response")
         file.write_bytes(msgspec.msgpack.encode(request.http))
-        request.is_under_way, sent_s = True, time.monotonic()
+        request.is_under_way = True
+        sent_s = time.monotonic()
         try:
             extra = {
                 "file": str(file),
@@ -102,7 +105,7 @@ class Relay:
                 msgspec.structs.replace(invocation, probe=is_probe, patience_s=patience_s)
             )
             # The adapter may have got a response that a fault has then kept from the client.
-            has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
+            has_response = row.type == "ok" or row.status != 0
             request.is_cut_off = not has_response and time.monotonic() - sent_s >= self._timeout_s
             if not has_response:
                 return Reply("no answer", row, None, request.is_cut_off)

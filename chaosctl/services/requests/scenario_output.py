@@ -8,16 +8,20 @@ LINES_ABOVE = 5
 MAX_LINE_CHARS = 400
 MAX_FURTHER_LINES = 3
 
+_FIRST = 0
+_LAST = -1
+
 _FAILURES = [
-    (r"^E +(\S.*)", 0),  # pytest
-    (r"^\s+error: (?:\|-|'?(.*?)'?)$", 0),  # TAP, as from node --test
-    (r"^\s*(?:Error: )?(expect\(.*\)\.\w+.*?)(?: //.*)?$", 0),  # Jest and Playwright
-    (r"^\s*(?:[0-9]+\. +)?([\w.]*Assertion\w*(?: \[\w+\])?[: ] *\S.*)", 0),  # unittest, Mocha, Vitest, JUnit, Newman
-    (r"^\s*(\w+_test\.go:[0-9]+:.*|Failure/Error:.*|error: Assert.*|✗ .*)", 0),  # Go, RSpec, Hurl, k6
-    (r"^\s*([\w.]*(?:Error|Exception): .*)", -1),
-    (r"(?i)^(?=\s*\S+ +\S)(.*(?:assert|error|expected).*)", -1),  # The statement above a bare "AssertionError".
-    (r"^\s*(not ok .*)", 0),
-    (r"(.+)", -1),
+    (r"^E +(\S.*)", _FIRST),  # pytest
+    (r"^\s+error: (?:\|-|'?(.*?)'?)$", _FIRST),  # TAP, as from node --test
+    (r"^\s*(?:Error: )?(expect\(.*\)\.\w+.*?)(?: //.*)?$", _FIRST),  # Jest and Playwright
+    # unittest, Mocha, Vitest, JUnit, Newman
+    (r"^\s*(?:[0-9]+\. +)?([\w.]*Assertion\w*(?: \[\w+\])?[: ] *\S.*)", _FIRST),
+    (r"^\s*(\w+_test\.go:[0-9]+:.*|Failure/Error:.*|error: Assert.*|✗ .*)", _FIRST),  # Go, RSpec, Hurl, k6
+    (r"^\s*([\w.]*(?:Error|Exception): .*)", _LAST),
+    (r"(?i)^(?=\s*\S+ +\S)(.*(?:assert|error|expected).*)", _LAST),  # The statement above a bare "AssertionError".
+    (r"^\s*(not ok .*)", _FIRST),
+    (r"(.+)", _LAST),
 ]
 """The most certain pattern first, each with whether its first or its last match counts."""
 
@@ -31,7 +35,8 @@ def excerpt(output: str) -> list[str]:
     """Return a few lines around the failure, or else the last ones."""
     lines = [line[:MAX_LINE_CHARS] for line in _COLOUR.sub("", output).splitlines()]
     lines = [line for line in lines if not _NOISE.match(line)]
-    start = max(0, min(_failure(lines)[0] - LINES_ABOVE, len(lines) - MAX_LINES))
+    position, _text = _failure(lines)
+    start = max(0, min(position - LINES_ABOVE, len(lines) - MAX_LINES))
     return lines[start : start + MAX_LINES]
 
 
@@ -49,8 +54,12 @@ def failed_assertion(lines: Sequence[str]) -> str:
 
 
 def _failure(lines: Sequence[str]) -> tuple[int, str]:
+    """Return the index of the line that most likely states the failure, and the text that its pattern captures."""
     for pattern, choice in _FAILURES:
-        matches = [(position, found) for position, line in enumerate(lines) if (found := re.match(pattern, line))]
+        matches = []
+        for position, line in enumerate(lines):
+            if match := re.match(pattern, line):
+                matches.append((position, match))
         if matches:
             position, found = matches[choice]
             return position, (found[1] or "").strip()

@@ -88,7 +88,8 @@ class RedisSentinel(System):
             f"min-replicas-to-write {self.options.min_replicas_to_write}",
             "min-replicas-max-lag 1",
         ]
-        lines += [f"{name} " + (value or '""') for name, value in node.setting_texts("yes", "no").items()]
+        for name, value in node.setting_texts("yes", "no").items():
+            lines.append(f"{name} {value}" if value else f'{name} ""')
         if not node.is_first:
             primary = split_address(node.address(REDIS_PORT, node.names[0]))
             lines.append(f"replicaof {primary.host} {primary.port}")
@@ -99,13 +100,14 @@ class RedisSentinel(System):
         own_address = split_address(node.address(SENTINEL_PORT))
         primary, *replicas = (split_address(node.address(REDIS_PORT, name)) for name in node.names)
         majority = len(node.names) // 2 + 1
+        password_lines = [f"sentinel auth-pass {PRIMARY_NAME} {node.password}"] if node.password else []
         return [
             *_listen_config(node, SENTINEL_PORT),
             f"dir {node.folder}",
             f"sentinel announce-ip {own_address.host}",
             f"sentinel announce-port {own_address.port}",
             f"sentinel monitor {PRIMARY_NAME} {primary.host} {primary.port} {majority}",
-            *([f"sentinel auth-pass {PRIMARY_NAME} {node.password}"] if node.password else []),
+            *password_lines,
             f"sentinel down-after-milliseconds {PRIMARY_NAME} {DOWN_AFTER_MS}",
             f"sentinel failover-timeout {PRIMARY_NAME} {FAILOVER_TIMEOUT_MS}",
             # Without these lines, a sentinel may take 10 s to find the replicas.

@@ -1,4 +1,4 @@
-"""Labels for AMQP 0-9-1 with RabbitMQ's publisher confirms. A fault can aim at a message by its label.
+"""Labels for AMQP 0-9-1 with RabbitMQ's publisher confirms. A fault can select a message by its label.
 
     the client sends     the broker sends     label
     publish, with body                        publish shop/orders
@@ -297,8 +297,9 @@ class AmqpFrame(NamedTuple):
 
 
 def _read_frame(stream: ByteStream) -> Parsing[AmqpFrame]:
-    """Read one frame. Raises ValueError if the bytes are none."""
-    frame_type, channel_id, size = frame_parts((yield from stream.read(constants.FRAME_HEADER_SIZE)))
+    """Read one frame. Raises ValueError if the bytes do not form one."""
+    header = yield from stream.read(constants.FRAME_HEADER_SIZE)
+    frame_type, channel_id, size = frame_parts(header)
     if frame_type not in FRAME_TYPES or size is None:
         raise ValueError("no kind of frame")
     payload = yield from stream.read(size)

@@ -99,8 +99,9 @@ class HttpParser:
         reason = responses.get(status, "Error")
         body = json.dumps({"error": reason})
         head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-        is_head = bool(self._unanswered) and self._unanswered[0].method == "HEAD"
-        return f"{head}Connection: close\r\n\r\n{'' if is_head else body}".encode()
+        if self._unanswered and self._unanswered[0].method == "HEAD":
+            body = ""
+        return f"{head}Connection: close\r\n\r\n{body}".encode()
 
     def _read_answer_body(
         self, stream: ByteStream, connection: h11.Connection, headers: dict[bytes, bytes], answer: Meaning
@@ -125,7 +126,12 @@ class HttpParser:
     def _read_chunks(self, stream: ByteStream, answer: Meaning) -> Parsing[None]:
         """Read a chunked body (RFC 9112, section 7.1). h11 would not tell where in the stream a chunk ends."""
         is_first = True
-        while size := int((yield from stream.read_line()).partition(b";")[0], 16):
+        while True:
+            size_line = yield from stream.read_line()
+            digits, _, _extensions = size_line.partition(b";")
+            size = int(digits, 16)
+            if size == 0:
+                break
             yield from stream.read(size)
             yield from stream.read_line()
             stream.end_message(answer if is_first else self._part_of(answer))
@@ -135,7 +141,8 @@ class HttpParser:
         stream.end_message(answer if is_first else None)
 
     def _part_of(self, answer: Meaning) -> Meaning:
-        return Meaning(answer.label and f"part of {answer.label}", next(self._part_exchanges), is_answer=True)
+        label = f"part of {answer.label}" if answer.label else ""
+        return Meaning(label, next(self._part_exchanges), is_answer=True)
 
 
 def idempotency_key(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:

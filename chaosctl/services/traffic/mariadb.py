@@ -1,4 +1,4 @@
-"""Labels for the protocol of MariaDB and MySQL. A fault can aim at a command or its answer by its label.
+"""Labels for the protocol of MariaDB and MySQL. A fault can select a command or its answer by its label.
 
     the client sends                    the server sends                     label
     PREPARE "SELECT * FROM jobs ..."    OK, with the statement ID 1          none
@@ -109,9 +109,8 @@ class MariaDbParser:
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         greeting = yield from wire.read_greeting(stream)
         self._capabilities = wire.server_capabilities(greeting)
-        self._unanswered.append(
-            MariadbRequest(CommandCode.CHANGE_USER)
-        )  # The first login is answered like a later one.
+        # The first login is answered like a later one.
+        self._unanswered.append(MariadbRequest(CommandCode.CHANGE_USER))
         while True:
             payload = yield from read_server_payload(stream)
             if not self._unanswered:  # The server says why it closes the connection.

@@ -9,8 +9,7 @@ Parse names a *prepared statement*, Bind gives it parameters and names the resul
 CommandComplete has a *tag* such as "UPDATE 3", whose last word is the number of rows.
 
 An extended request gets its label, such as `INSERT orders`, at the Execute, and not at the Sync after it.
-The server runs a COMMIT as soon as it reads the Execute,
-so a fault at the Sync would come too late.
+The server runs a COMMIT as soon as it reads the Execute, so a fault at the Sync would come too late.
 
 A Parse has no label of its own. Drivers stop sending it once they have prepared a statement, and the labels must be the
 same before and after that.
@@ -99,7 +98,7 @@ class PostgreSqlParser:
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
             first_byte = yield from stream.peek()
-            if not self._has_begun:  # It answers what is too short for a start.
+            if not self._has_begun:  # The server speaks before the client has sent a whole startup header.
                 raise Unreadable("unknown protocol")
             if self._asks_for_encryption and first_byte != b"E":  # A server that is dying may answer with an error.
                 self._asks_for_encryption = False

@@ -165,17 +165,18 @@ SCRIPT_HASH_DIGITS = 6
 
 _SCRIPT_VERBS = ("EVAL", "FCALL")  # Also with a suffix, as in EVALSHA_RO.
 
-_KEYS_BY_COMMAND = {
-    verb: keys
-    for verbs, keys in (
-        ("DEL UNLINK EXISTS TOUCH MGET WATCH PFCOUNT PFMERGE RENAME RENAMENX RPOPLPUSH", slice(None)),
-        ("SDIFF SINTER SUNION SDIFFSTORE SINTERSTORE SUNIONSTORE", slice(None)),
-        ("LMOVE BLMOVE BRPOPLPUSH SMOVE COPY ZRANGESTORE", slice(2)),
-        ("MSET MSETNX", slice(None, None, 2)),
-        ("XGROUP XINFO", slice(1, 2)),  # After a subcommand.
-    )
-    for verb in verbs.split()
+_ALL_ARGUMENTS = slice(None)
+
+_KEYS_BY_COMMAND: dict[str, slice] = {
+    **dict.fromkeys(("DEL", "UNLINK", "EXISTS", "TOUCH", "MGET", "WATCH"), _ALL_ARGUMENTS),
+    **dict.fromkeys(("PFCOUNT", "PFMERGE", "RENAME", "RENAMENX", "RPOPLPUSH"), _ALL_ARGUMENTS),
+    **dict.fromkeys(("SDIFF", "SINTER", "SUNION", "SDIFFSTORE", "SINTERSTORE", "SUNIONSTORE"), _ALL_ARGUMENTS),
+    **dict.fromkeys(("LMOVE", "BLMOVE", "BRPOPLPUSH", "SMOVE", "COPY", "ZRANGESTORE"), slice(2)),
+    **dict.fromkeys(("MSET", "MSETNX"), slice(None, None, 2)),  # Keys and values alternate.
+    **dict.fromkeys(("XGROUP", "XINFO"), slice(1, 2)),  # After a subcommand.
 }
+"""Which arguments of a command are keys. By default, only the first is."""
+
 _KEY_COUNT_INDEX_BY_COMMAND = {"LMPOP": 0, "ZMPOP": 0, "BLMPOP": 1, "BZMPOP": 1}
 _KEYLESS_COMMAND = re.compile(r"S?PUBLISH|PUBSUB|SCAN|KEYS|WAIT|FLUSH.*")
 """The first argument of these is in their label, but is no key."""
@@ -191,12 +192,13 @@ def _describe_command(command: RedisValue, exchange: int) -> Meaning:
         argument_count = command.length - 3 - int(arguments[1])  # After the verb, the script and the number of keys.
         name = f"script {_script_name(verb, arguments[0])}({argument_count})"
     may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
+    may_read = is_script or not may_write
     touched = frozenset(() if _KEYLESS_COMMAND.fullmatch(verb) else keys)
     return Meaning(
         f"{name} {keys[0]}" if keys else name,
         exchange,
         commits=may_write,
-        reads=touched if is_script or not may_write else frozenset(),
+        reads=touched if may_read else frozenset(),
         writes=touched if may_write else frozenset(),
     )
 
@@ -204,13 +206,16 @@ def _describe_command(command: RedisValue, exchange: int) -> Meaning:
 def _keys_of(verb: str, arguments: list[bytes]) -> list[bytes]:
     count_index = 1 if verb.startswith(_SCRIPT_VERBS) else _KEY_COUNT_INDEX_BY_COMMAND.get(verb)
     if count_index is not None:
-        return arguments[count_index + 1 :][: int(arguments[count_index])]
+        key_count = int(arguments[count_index])
+        after_count = arguments[count_index + 1 :]
+        return after_count[:key_count]
     if verb in ("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX"):
         # The last argument is the timeout. Workers change the order of their queues to be fair to each, so we sort the
         # keys. Otherwise the same poll would get different labels.
         return sorted(arguments[:-1])
     if verb in ("XREAD", "XREADGROUP"):
-        keys_and_ids = arguments[[word.upper() for word in arguments].index(b"STREAMS") + 1 :]
+        streams_index = [word.upper() for word in arguments].index(b"STREAMS")
+        keys_and_ids = arguments[streams_index + 1 :]
         return keys_and_ids[: len(keys_and_ids) // 2]
     return arguments[_KEYS_BY_COMMAND.get(verb, slice(1))]
 

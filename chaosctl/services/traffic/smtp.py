@@ -19,6 +19,7 @@ from chaosctl.faults.network.labelled import SMTP_MESSAGE, smtp_code
 from chaosctl.services.traffic.labels import MAX_BODY_BYTES, AnswerKind, Meaning
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, append_bounded, check_table_size
 
+CODE_BYTES = 3
 GREETING = b"220"
 START_CONTENT = b"354"
 ERROR_CLASSES = (b"4", b"5")
@@ -62,7 +63,7 @@ class SmtpParser:
         yield from _read_rest_of_reply(stream)
         stream.end_message()
         while True:
-            code = yield from stream.read(len(GREETING))
+            code = yield from stream.read(CODE_BYTES)
             yield from _read_rest_of_reply(stream)
             command = self._unanswered.popleft() if self._unanswered else PendingCommand()  # 421 may come unasked.
             is_error = code.startswith(ERROR_CLASSES)
@@ -90,12 +91,14 @@ class SmtpParser:
             self._recipients.clear()
             self._content.clear()
         elif verb == b"RCPT":
-            address = line.partition(b":")[2].strip().removeprefix(b"<").partition(b">")[0]
+            _, _, argument = line.partition(b":")  # RCPT TO:<address> options
+            address, _, _options = argument.strip().removeprefix(b"<").partition(b">")
             recipient = address[:MAX_ADDRESS_BYTES].decode(errors="replace")
             self._recipients.add(recipient)
             check_table_size(self._recipients, "recipients")
         elif verb == b"BDAT":
-            append_bounded(self._content, (yield from stream.read(int(arguments[0]))))
+            chunk = yield from stream.read(int(arguments[0]))
+            append_bounded(self._content, chunk)
             if b"LAST" in arguments:
                 self._end_mail(stream)
                 return
@@ -130,7 +133,8 @@ def _read_rest_of_reply(stream: ByteStream) -> Parsing[None]:
     """Read what follows the code of a reply. A hyphen after a code announces another line."""
     line = yield from stream.read_line()
     while line.startswith(b"-"):
-        line = (yield from stream.read_line())[len(GREETING) :]
+        whole_line = yield from stream.read_line()
+        line = whole_line[CODE_BYTES:]
 
 
 def _describe_mail(recipients: list[str], content: bytes) -> bytes:

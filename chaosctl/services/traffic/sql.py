@@ -93,24 +93,31 @@ def _scan_query(sql: bytes, dialect: re.Pattern[str]) -> tuple[SqlStatement, ...
 
 
 def _without_value(match: re.Match[str]) -> str:
+    """Return what replaces a match of a dialect: a name stays, a comment becomes a space, and a literal a `?`."""
     text = match[0]
     if match["name"]:
         return text
     if text[0] in "-/#":
-        return _DOUBT if "/*" in text[2:] else " "
-    return _DOUBT if "\\" + text[0] in text else "?"
+        has_nested_comment = "/*" in text[2:]
+        return _DOUBT if has_nested_comment else " "
+    escaped_quote = "\\" + text[0]
+    return _DOUBT if escaped_quote in text else "?"
 
 
 def _scan(text: str) -> tuple[SqlStatement, ...]:
     certain, doubt, _ = text.partition(_DOUBT)
-    shown = certain + doubt
-    statements, tokens, start = [], list[str](), 0
-    for token in _TOKEN.finditer(f"{text};"):
-        if token[0] == ";":
-            statements.append(_describe_statement(tokens)._replace(text=_abridged(shown[start : token.start()])))
-            tokens, start = [], token.end()
+    shown = certain + doubt  # Reports get nothing that comes after a doubt.
+    statements = []
+    tokens: list[str] = []
+    start = 0
+    for match in _TOKEN.finditer(f"{text};"):
+        if match[0] == ";":
+            statement = _describe_statement(tokens)
+            statements.append(statement._replace(text=_abridged(shown[start : match.start()])))
+            tokens = []
+            start = match.end()
         else:
-            tokens.append(token[0])
+            tokens.append(match[0])
     return tuple(statements)
 
 
@@ -118,9 +125,13 @@ def _abridged(text: str) -> str:
     """Return a statement as one short line. Lists of columns are cut first, because a condition or lock tells more."""
     text = mask_bytes(text.encode(), replacement=b"*").decode(errors="replace")
     if len(text) > MAX_CACHED_LENGTH:
-        text = f"{text[: MAX_CACHED_LENGTH // 2]} ... {text[-MAX_CACHED_LENGTH // 2 :].partition(' ')[2]}"
-    text = " ".join(re.sub('["`\0]', "", text).replace(_DOUBT, "? ...").split())
-    text = _REPEATED_VALUES.sub(r"\1, ...", _OTHER_VALUE.sub("?", text))
+        half = MAX_CACHED_LENGTH // 2
+        _cut_word, _, tail = text[-half:].partition(" ")
+        text = f"{text[:half]} ... {tail}"
+    text = re.sub('["`\0]', "", text).replace(_DOUBT, "? ...")
+    text = " ".join(text.split())
+    text = _OTHER_VALUE.sub("?", text)
+    text = _REPEATED_VALUES.sub(r"\1, ...", text)
     if len(text) > MAX_TEXT_CHARS // 2:
         text = _LONG_LIST.sub(lambda found: f"{found[1]} {shorten(found[2], MAX_LIST_CHARS)}", text)
     if len(text) > MAX_TEXT_CHARS:
@@ -336,7 +347,7 @@ def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> SqlStatement
         name = _clean_name(next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), ""))
         labels.add(f"{verb} {name}".rstrip())
         if name and verb != "NOTIFY":
-            tables.add(name.lower() + ("()" if verb == "CALL" else ""))
+            tables.add(f"{name.lower()}()" if verb == "CALL" else name.lower())
     return SqlStatement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
 
 
@@ -425,5 +436,6 @@ class TransactionTracker:
             return Meaning(writes.label_for(label), commits=True)
         if writes.labels:  # XA ROLLBACK also ends a branch that was never prepared.
             return Meaning(writes.label_for(label))
-        exchange, self._prepared_number = self._prepared_number, 0
+        exchange = self._prepared_number
+        self._prepared_number = 0
         return Meaning(label, exchange, commits=True)

@@ -21,10 +21,10 @@ from tempfile import TemporaryDirectory
 from chaosctl.services.traffic import postgresql, smtp
 from chaosctl.services.traffic.mariadb_wire import GREETING_START, CapabilityFlag
 
-ENCRYPTION_REQUESTS = [
-    postgresql.STARTUP_HEADER.pack(postgresql.STARTUP_HEADER.size, code)
-    for code in (postgresql.SSL_REQUEST, postgresql.GSS_REQUEST)
-]
+TLS_REQUEST = postgresql.STARTUP_HEADER.pack(postgresql.STARTUP_HEADER.size, postgresql.SSL_REQUEST)
+GSS_REQUEST = postgresql.STARTUP_HEADER.pack(postgresql.STARTUP_HEADER.size, postgresql.GSS_REQUEST)
+ENCRYPTION_REQUESTS = [TLS_REQUEST, GSS_REQUEST]
+TLS_ACCEPTED = b"S"
 
 _MYSQL_CAPABILITIES = re.compile(rb".%b[^\0]+\0.{13}(..)" % GREETING_START, re.DOTALL)
 _STARTTLS = re.compile(rb"^(250[ -])STARTTLS", re.IGNORECASE | re.MULTILINE)
@@ -44,15 +44,16 @@ class TlsFilter:
         """Return the bytes to pass on, and those to send back."""
         if self._session:
             return self._session.decrypt(data) if from_client else (data, b"")
-        if self._accepts and self._is_new and from_client and data == ENCRYPTION_REQUESTS[0]:
+        if self._accepts and self._is_new and from_client and data == TLS_REQUEST:
             self._session = _Session()
-            return b"", b"S"
+            return b"", TLS_ACCEPTED
         if self._is_new and from_client and data in ENCRYPTION_REQUESTS:
             self.has_denied = True
             return b"", postgresql.ENCRYPTION_DECLINED
         passed = data if from_client else self._without_offer(data)
         self._is_new = False
-        self.has_denied |= passed != data
+        if passed != data:
+            self.has_denied = True
         return passed, b""
 
     def for_client(self, data: bytes) -> bytes:
@@ -63,7 +64,8 @@ class TlsFilter:
         if self._is_new and (found := _MYSQL_CAPABILITIES.match(data)):
             capabilities = int.from_bytes(found[1], "little") & ~CapabilityFlag.SSL
             return data[: found.start(1)] + capabilities.to_bytes(2, "little") + data[found.end(1) :]
-        self._is_smtp |= self._is_new and data.startswith(smtp.GREETING)
+        if self._is_new and data.startswith(smtp.GREETING):
+            self._is_smtp = True
         return _STARTTLS.sub(rb"\1XNOTHING", data) if self._is_smtp else data
 
 

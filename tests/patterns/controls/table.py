@@ -59,8 +59,8 @@ PAXOS = (
         (
             Edit(
                 "Proposer.prepare",
-                "self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
-                'self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
+                "self.ballot = (self.round, self.node_id)",
+                'self.ballot = (self.round, "")',
             ),
             Edit(
                 "Acceptor.on_prepare",
@@ -97,8 +97,8 @@ PAXOS = (
         (
             Edit(
                 "Proposer.on_refused",
-                "self.phase, self.round = IDLE, max(self.round, refused.promised[0])",
-                "self.phase = IDLE",
+                "self.round = max(self.round, promised_round)",
+                "pass",
             ),
         ),
     ),

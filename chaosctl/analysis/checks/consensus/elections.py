@@ -155,7 +155,8 @@ class QuorumBacked:
                 why = f"{leader.node} {victory} with {len(backing)} of {lack.quorum} required votes."
                 return violated(why, event_evidence(leader, victory + counted), *map(_vote_evidence, backing))
         leader_count = sum(isinstance(event, BecameLeader) for event in events)
-        enough = f"{quorum} votes" if leader_count == len(events) else "the votes of a majority of its members"
+        members_changed = any(isinstance(event, MembersChanged) for event in events)
+        enough = "the votes of a majority of its members" if members_changed else f"{quorum} votes"
         return passed(f"Every leader had {enough}.", leaders=leader_count)
 
 
@@ -257,8 +258,11 @@ def _second_leader(
         return finding
 
     lag = "the term may lag behind the role, as Patroni's timeline does. If so, remove `answer` from `leader`."
-    if later and later[0].term > led.term and later[0].start_ns - led.end_ns <= polling_precision_ns(recording):
-        return as_suspected(finding, f"They did not overlap, and {led.node} went on to term {later[0].term}, so {lag}")
+    if later:
+        following = later[0]
+        if following.term > led.term and following.start_ns - led.end_ns <= polling_precision_ns(recording):
+            explanation = f"They did not overlap, and {led.node} went on to term {following.term}, so {lag}"
+            return as_suspected(finding, explanation)
     return replace(finding, why=f"{why} They did not overlap, so either the term was used again, or {lag}")
 
 

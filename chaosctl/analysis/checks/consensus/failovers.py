@@ -175,10 +175,10 @@ def _pair_with_highest_epoch_before(tasks: list[_ServedTask]) -> Iterator[tuple[
 
 def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_count: int) -> CheckResult:
     """Report a leader that began with fewer completed tasks than clients had answers for."""
-    answer_text = f"task {newest_answer.value['task']} was answered, the newest of {answered_count},"
+    answer_text = f"task {newest_answer.value['task']} was answered, the newest of {answered_count}"
     finding = violated(
         f"New leader {leader.node} knew {leader.done} completed tasks, but clients had answers for {answered_count}.",
-        operation_evidence(newest_answer, answer_text),
+        operation_evidence(newest_answer, answer_text, comma=True),
         event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
         lost=answered_count - leader.done,
     )

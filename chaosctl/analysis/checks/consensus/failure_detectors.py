@@ -106,7 +106,8 @@ def _long_crashes(recording: Recording, watches: list[Watch], allowed_ns: int) -
     for watch in watches:
         for down in intersect_spans(watch.down, watch.watching):
             # The times between pauses add up. If each pause began the wait anew, short ones would excuse any monitor.
-            required, left_ns = [], allowed_ns
+            required = []
+            left_ns = allowed_ns
             for start_ns, end_ns in unpaused_spans(recording, watch.monitor, down):
                 if start_ns + left_ns < end_ns:
                     required.append((start_ns + left_ns, end_ns))
@@ -117,7 +118,8 @@ def _long_crashes(recording: Recording, watches: list[Watch], allowed_ns: int) -
 
 def _report_undetected_crash(crash: _Crash) -> CheckResult:
     watch = crash.watch
-    when = f"from {crash.required[0][0] / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
+    due_ns, _ = crash.required[0]
+    when = f"from {due_ns / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
     why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
     text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
     return violated(why, timed_evidence(text, crash.down_ns))

@@ -93,10 +93,10 @@ class _Write(NamedTuple):
     source: WorkWritten | Operation
 
     def evidence(self) -> Evidence:
-        text = f"the resource accepted write {self.position} of {self.holder} with token {self.token},"
+        text = f"the resource accepted write {self.position} of {self.holder} with token {self.token}"
         if isinstance(self.source, Operation):
-            return operation_evidence(self.source, text)
-        return timed_evidence(text, self.source.time, events=(self.source.id,) if self.source.id else ())
+            return operation_evidence(self.source, text, comma=True)
+        return timed_evidence(text, self.source.time, comma=True, events=(self.source.id,) if self.source.id else ())
 
 
 def _judge_writes(recording: Recording) -> CheckResult:
@@ -128,8 +128,8 @@ class _Answer(NamedTuple):
     row: Operation
 
     def evidence(self) -> Evidence:
-        text = f"{self.row.node or 'a node'} told {client_name(self.row)} that {self.leader} leads term {self.term},"
-        return operation_evidence(self.row, text)
+        text = f"{self.row.node or 'a node'} told {client_name(self.row)} that {self.leader} leads term {self.term}"
+        return operation_evidence(self.row, text, comma=True)
 
 
 def _judge_answers(recording: Recording) -> CheckResult:

@@ -357,8 +357,8 @@ def _choices_of(recording: Recording) -> Iterator[_Choice]:
 def _source_evidence(source: _Source) -> Evidence:
     value = value_text(source.value)
     if isinstance(source, Operation):
-        text = f"{source.node or 'a node'} told {client_name(source)} that {value} is chosen,"
-        return operation_evidence(source, text)
+        text = f"{source.node or 'a node'} told {client_name(source)} that {value} is chosen"
+        return operation_evidence(source, text, comma=True)
     verb = "accepted" if isinstance(source, Accepted) else "learned"
     ballot = f" under ballot {_ballot_text(source.ballot)}" if source.ballot else ""
     return event_evidence(source, f"{verb} {value}{ballot}")

@@ -33,6 +33,9 @@ POLLING_MARGIN_NS = 300 * NS_PER_MS
 MAX_UNEXPLAINED_OVERLAP_NS = 5 * NS_PER_S
 """If two nodes have led for longer, and still do when their fault ends, they may never have stopped by themselves."""
 
+NEGLIGIBLE_DELAY_DIVISOR = 20
+"""A delay of the machine is ignored if it is shorter than the time that the nodes had, divided by this."""
+
 
 class AwaitedTakeover:
     """A fault has waited for a takeover from a leader."""
@@ -178,11 +181,14 @@ def _describe(overlap: Overlap) -> str:
 
 def _unless_machine_was_busy(finding: CheckResult, recording: Recording, start_ns: int, end_ns: int) -> CheckResult:
     """Return a finding as unknown if the delays of the machine took half of the time that the nodes had."""
-    if time_lost_ns(recording, start_ns, end_ns, (end_ns - start_ns) / 20) > (end_ns - start_ns) / 2:
+    length_ns = end_ns - start_ns
+    lost_ns = time_lost_ns(recording, start_ns, end_ns, min_delay_ns=length_ns / NEGLIGIBLE_DELAY_DIVISOR)
+    if lost_ns > length_ns / 2:
         return suspected_on_busy_machine(finding, recording)
     return finding
 
 
 def _counted_failures(recording: Recording) -> list[LeaderFailure]:
+    """Return the failures of leaders, without the first try of each fault that the plan has repeated."""
     repeated = first_tries(recording)
     return [failure for failure in leader_failures(recording) if failure.fault.row.name not in repeated]

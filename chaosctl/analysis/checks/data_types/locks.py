@@ -201,7 +201,9 @@ def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
         end_ns = call.ended_ns
         if call.outcome == "ok":
             release = releases.get(_owner(call))
-            end_ns = release.last.time if release and release.invoked.time >= call.last.time else END_OF_TIME
+            end_ns = END_OF_TIME
+            if release and release.invoked.time >= call.last.time:
+                end_ns = release.last.time
         busy_until_ns = max(busy_until_ns, end_ns)
 
 

@@ -114,6 +114,10 @@ class _Duplicate(NamedTuple):
     dequeues: list[Call]
     allowed: int
 
+    @property
+    def first_excess_dequeue(self) -> Call:
+        return self.dequeues[self.allowed]
+
 
 class _Delivery(NamedTuple):
     """The two operations of one message."""
@@ -192,7 +196,8 @@ class _QueueHistory:
         if not self.empty_dequeues or self.has_unanswered_drain:
             return []
         missing = [message for message in self.initial if message not in self.received]
-        return missing if len(missing) + len(self.missing_from_empty_queue) > self.unanswered_dequeue_count else []
+        absent_count = len(missing) + len(self.missing_from_empty_queue)
+        return missing if absent_count > self.unanswered_dequeue_count else []
 
     def reorderings(self) -> list[_Reordering]:
         """Return each overtaken message, with one that overtook it.
@@ -256,7 +261,7 @@ class QueueTally(NamedTuple):
             invented=[received for queue in queues for received in queue.invented()],
             lossy_queues=[queue for queue in queues if queue.has_lost_messages],
             lost_initial=[message for queue in queues for message in queue.lost_initial()],
-            duplicates=[received for queue in queues for received in queue.duplicates()],
+            duplicates=[duplicate for queue in queues for duplicate in queue.duplicates()],
             reorderings=[reordering for queue in queues for reordering in queue.reorderings()],
             acknowledged_count=len(successful_calls(recording, "enqueue")),
             received_count=sum(len(dequeues) for queue in queues for dequeues in queue.received.values()),
@@ -360,10 +365,11 @@ def _report_lost(tally: QueueTally) -> CheckResult:
 
 
 def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
-    """End the evidence with the first wrong answer of the run, so that the fault before it gets the blame."""
-    message, calls, allowed = min(duplicates, key=lambda each: each.dequeues[each.allowed].last.index)
+    """Report the earliest duplicate. The evidence ends with it, so that the fault before it gets the blame."""
+    message, calls, allowed = min(duplicates, key=lambda each: each.first_excess_dequeue.last.index)
     why = f"{value_text(message)} came out of the queue {len(calls)} times."
-    cited = calls[: allowed + 1][-MAX_EXAMPLES:]
+    up_to_first_excess = calls[: allowed + 1]
+    cited = up_to_first_excess[-MAX_EXAMPLES:]
     evidence = (operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited)
     finding = violated(why, *evidence, duplicated=len(duplicates))
     return replace(finding, doubled_count=len(duplicates))

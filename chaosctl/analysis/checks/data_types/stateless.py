@@ -83,7 +83,9 @@ def _is_echoed(call: Call) -> bool:
 def _echo_evidence(call: Call) -> Evidence:
     request = value_text(call.invoked.value)
     answer = value_text(call.result)
-    return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
+    return operation_evidence(
+        call.last, f"{call.last.node or 'a node'} received {request} and answered {answer}", comma=True
+    )
 
 
 def _id_evidence(call: Call) -> Evidence:

@@ -48,9 +48,11 @@ class LongFork:
         if len(set(written)) < len(written):
             return untested("Some keys were written more than once.").with_advice("Check snapshot-isolation instead.")
 
-        initial = {
-            key: hashable(recording.info.initial_value(key)) for txn in txns for _f, key, _value in txn.micro_ops
-        }
+        initial: dict[Key, Hashable] = {}
+        for txn in txns:
+            for _f, key, _value in txn.micro_ops:
+                initial[key] = hashable(recording.info.initial_value(key))
+
         witnesses: dict[tuple[Key, Key], Txn] = {}  # For (x, y), the first transaction that saw x written and y not.
         compared: set[_Snapshot] = set()
         for txn in txns:

@@ -136,7 +136,9 @@ def _earliest(
         prefix = shortest_invalid_prefix(steps[key], models[key], violations[key])
         return max(step.end_row for step in prefix if step.return_row is not None)
 
-    return min(violations, key=last_row) if len(violations) > 1 else next(iter(violations))
+    if len(violations) == 1:  # Spare the searches that `last_row` needs.
+        return next(iter(violations))
+    return min(violations, key=last_row)
 
 
 # The input of the search.
@@ -158,7 +160,8 @@ def steps_of(calls: list[Call], model: Model) -> list[ObjectOperation]:
     keyed = has_keys(calls, model)
     steps = []
     for number, call in enumerate(calls):
-        request, answer = call.invoked, call.completed
+        request = call.invoked
+        answer = call.completed
         has_result = request.f in model.result_operations
         if answer is not None and answer.type == "ok":
             value = answer.value if has_result else request.value

@@ -178,8 +178,11 @@ def timeline(steps: Sequence[ObjectOperation]) -> Iterator[tuple[int, bool]]:
     """Yield each invocation and return in the order of the history, as (index in `steps`, whether it is a return)."""
     returns: list[tuple[int, int]] = []  # A heap of (row, index).
     for index, step in enumerate(steps):
-        while returns and returns[0][0] < step.invocation_row:
-            _row, returning = heappop(returns)
+        while returns:
+            return_row, returning = returns[0]
+            if return_row >= step.invocation_row:
+                break
+            heappop(returns)
             yield returning, True
         yield index, False
         if step.return_row is not None:
@@ -315,7 +318,8 @@ class Transitions:
         if next_state is None:
             f, value = self._operations[opcode]
             result = self.model.apply(self.states[state], f, value)
-            next_state = moves[opcode] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
+            next_state = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
+            moves[opcode] = next_state
         return next_state
 
     def _implied_state(self, f: str, value: Hashable) -> StateNumber:

@@ -111,6 +111,10 @@ class _Standstill(NamedTuple):
 
 
 def _judge_election(recording: Recording) -> Iterator[CheckResult]:
+    """Yield a finding for each time in which a healthy majority lacked a leader for `recovery_timeout`.
+
+    The second pass also counts nodes that are still starting, so what it finds is only suspected.
+    """
     if not recording.info.service.peers_elect:
         return
     timeout_ns = recording.info.timing.recovery_timeout_ns
@@ -182,7 +186,8 @@ def _times_without_leader(recording: Recording, *, with_starting: bool) -> Itera
 def _intervals_under_faults(recording: Recording, *, with_starting: bool) -> Iterator[_Interval]:
     """Yield the intervals in order, from the first term of a leader on."""
     info = recording.info
-    faults, terms = Phases.of(recording).faults, terms_of(recording)
+    faults = Phases.of(recording).faults
+    terms = terms_of(recording)
     edges_ns: set[int] = set()
     for fault in faults:
         edges_ns |= {fault.start_ns, fault.end_ns}
@@ -220,7 +225,11 @@ def _rows_ended_by(faults: Sequence[FaultPeriod], time_ns: int) -> list[FaultRow
 
 
 def _judge_store(recording: Recording) -> CheckResult | None:
-    """Demand proof for every node: a fixed primary may wait a few seconds for a lost standby, and then go on."""
+    """Return a finding if the store served nothing whichever node was away.
+
+    It is certain only if each absence lasted for `recovery_timeout`, because a fixed primary may wait a few seconds for
+    a lost standby, and then go on.
+    """
     info = recording.info
     absences = sorted(_stopping_absences(recording), key=lambda each: (each.is_proven(recording), each.length_ns))
     longest: dict[str, _Standstill] = {}

@@ -71,7 +71,6 @@ def find_outage(recording: Recording) -> CheckResult | None:
     # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
     recovery_ns = to_ns(recording.info.timing.recovery)
     may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
-    with_advice = f"{why} {longer_recovery_advice(outage.timeout_ns)}" if may_need_longer else why
     if not worst.is_required:
         result = untested(why, *evidence)
         return result.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else result
@@ -81,8 +80,10 @@ def find_outage(recording: Recording) -> CheckResult | None:
         advice = f"The network may have lost each attempt. {longer_recovery_advice(outage.timeout_ns)}"
         return as_suspected(untested(why, *evidence), advice)
 
+    if may_need_longer and worst.symptom in ("fails", "unsettled"):
+        why += f" {longer_recovery_advice(outage.timeout_ns)}"
     return overdue(
-        with_advice if worst.symptom in ("fails", "unsettled") else why,
+        why,
         *evidence,
         since_ns=outage.since_ns,
         until_ns=outage.until_ns,
@@ -144,7 +145,10 @@ def _always_timed_out(recording: Recording, operation: UnservedOperation) -> boo
 
 
 def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnservedOperation) -> bool:
-    """Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait."""
+    """Return whether a lossy network alone can explain the outage.
+
+    Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait.
+    """
     info = recording.info
     had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
     return operation.error == "net-timeout" and info.setup.is_lossy and info.sees_messages and had_few_attempts

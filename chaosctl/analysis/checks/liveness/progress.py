@@ -35,7 +35,6 @@ from chaosctl.analysis.history.refusals import lasting_refusals
 from chaosctl.analysis.verdict.advice import error_text, too_few_answers
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
-from chaosctl.support.errors import USER_ERROR_PREFIX
 from chaosctl.support.text import abbreviate, as_sentence
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -129,7 +128,7 @@ def _find_failed_exit(recording: Recording) -> CheckResult | None:
         why += f" {abbreviate(also)} exited too."
     if recording.info.setup.is_stepwise and (fault := last_fault_before(first.time, recording)):
         why += f" The last fault was {fault.row.name}."
-    restart_may_help = not first.was_starting and not first.error.startswith(USER_ERROR_PREFIX)
+    restart_may_help = not first.was_starting and not first.user_error
     if restart_may_help:
         why += ' If nodes may exit, set system.on_exit = "restart".'
     finding = violated(why, *map(_exit_evidence, others), exits=len(exits))

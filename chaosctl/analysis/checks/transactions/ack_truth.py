@@ -83,10 +83,11 @@ def _judge_commits(recording: Recording) -> CheckResult:
     outcomes = Counter(call.outcome for group in calls.values() for call in group)
     if not outcomes["ok"]:
         return too_few_operations(recording, "No client received the outcome of a transaction.")
-    unfinished = sum(
-        max(0, sum(call.outcome == "ok" for call in calls[legs]) - sum(each.is_committed for each in group))
-        for legs, group in transactions.items()
-    )
+    unfinished = 0
+    for legs, group in transactions.items():
+        acknowledged_count = sum(call.outcome == "ok" for call in calls[legs])
+        committed_count = sum(transaction.is_committed for transaction in group)
+        unfinished += max(0, acknowledged_count - committed_count)
     claim = "No refused request took effect, and every acknowledged one did"
     why = with_exception(claim, unfinished, "request", "still in progress")
     return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
@@ -153,17 +154,19 @@ def _find_too_many_commits(
     committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
     if committed and not calls:
         return violated(f"Nodes moved {transfer_text}, but no client requested this.", *_branch_evidence(committed))
-    if len(committed) > len(calls) - len(refused):
+    if len(committed) <= len(calls) - len(refused):
+        return None
+
+    if len(calls) > 1:
         why = (
             f"{len(committed)} transfers of {transfer_text} took effect, "
             f"but of {len(calls)} requests {len(refused)} were refused."
         )
-        if len(calls) == 1:
-            why = f"A transfer of {transfer_text} " + (
-                "was refused, but took effect." if refused else "took effect more than once."
-            )
-        return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
-    return None
+    elif refused:
+        why = f"A transfer of {transfer_text} was refused, but took effect."
+    else:
+        why = f"A transfer of {transfer_text} took effect more than once."
+    return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
 
 
 def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
@@ -177,7 +180,7 @@ def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evi
     for transaction in transactions[:MAX_EXAMPLES]:
         for branch in transaction.branches.values():
             step = branch.last_event.name.replace("_", " ")
-            yield event_evidence(branch.last_event, f"{step} {transaction.gid}, its last event about it,")
+            yield event_evidence(branch.last_event, f"{step} {transaction.gid}, its last event about it", comma=True)
 
 
 # Nodes that report nothing.
@@ -227,7 +230,7 @@ def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:
 
 
 def _last_read_as_audit(recording: Recording) -> list[Audit]:
-    """Jepsen's bank test has no audits. Its last read of all balances serves as one."""
+    """Return the last read of all balances as an audit, if there is one, because Jepsen's bank test has no audits."""
     reads = balance_reads(recording)
     if not reads:
         return []

@@ -303,7 +303,7 @@ def _report_unexplained_balances(replay: AuditReplay) -> CheckResult:
 
 
 def _contradicts_coordinator(recording: Recording, heuristic: HeuristicDecision) -> bool:
-    """Compare it with the coordinator's decision. Without one, the transaction is presumed to abort."""
+    """Return whether the coordinator decided otherwise. If it never decided, the transaction is presumed to abort."""
     transaction = transactions_of(recording).get(heuristic.gid)
     is_committed = transaction and any(event.decision == "commit" for event in transaction.decisions)
     return heuristic.decision != ("commit" if is_committed else "abort")

@@ -152,8 +152,9 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
     # `verdict.liveness` fails the check only if the application had `needs_ns` without delays of a busy machine. The
     # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
     required_wait_ns = final.until_ns - final.since_ns - final.overtime_ns
+    why_conclusive = "nothing was pending" if final.ending == "idle" else "the deadline had passed"
     return overdue(
-        f"{why}, and {'nothing was pending' if final.ending == 'idle' else 'the deadline had passed'}.",
+        f"{why}, and {why_conclusive}.",
         *evidence,
         since_ns=final.since_ns,
         until_ns=final.until_ns,

@@ -181,8 +181,8 @@ def _report_stuck_message(
 
 
 def _loss_evidence(message: AcknowledgedMessage) -> Evidence:
-    text = f"received the acknowledgement of {message.name}, which {message.consumer} never received,"
-    return event_evidence(message.acknowledgement, text)
+    text = f"received the acknowledgement of {message.name}, which {message.consumer} never received"
+    return event_evidence(message.acknowledgement, text, comma=True)
 
 
 def _broker_text(recording: Recording) -> str:

@@ -74,6 +74,8 @@ class Exited(RunnerEvent):
     """The line of stderr that most likely gives the cause."""
     bug: str | None = None
     """The exception, if the node ran one of chaosctl's built-in protocols (patterns)."""
+    user_error: str | None = None
+    """The exception, if it came through a file of the user."""
 
 
 class FileDamaged(RunnerEvent):

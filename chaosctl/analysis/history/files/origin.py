@@ -37,9 +37,9 @@ class Origin(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, file: Path, overrides: Sequence[str] = (), *options: str) -> Self:
         """Return the origin of a command with these arguments of `--set`."""
-        return cls(
-            built_in_name(file) or str(file.resolve()), (*(f"--set {override}" for override in overrides), *options)
-        )
+        name = built_in_name(file) or str(file.resolve())
+        set_options = [f"--set {override}" for override in overrides]
+        return cls(name, (*set_options, *options))
 
     def with_option(self, option: str) -> "Origin":
         return Origin(self.file, (*self.options, option))
@@ -59,7 +59,8 @@ class Origin(msgspec.Struct, frozen=True):
         file = Path(self.file)
         with suppress(ValueError):  # A file outside the project keeps its whole path.
             file = file.relative_to(results.resolve().parent)
-        return Origin(os.fsencode(file).decode(errors="replace"), tuple(mask(list(self.options))))
+        path_text = os.fsencode(file).decode(errors="replace")  # JSON needs valid UTF-8, which a path need not be.
+        return Origin(path_text, tuple(mask(list(self.options))))
 
 
 def write_origin(folder: Path, origin: Origin) -> None:
@@ -77,8 +78,13 @@ def read_origin(folder: Path) -> Origin | None:
 
 def newest_of_each_origin(runs: Sequence[Path]) -> list[Path]:
     """Return the runs that no newer one has replaced. `runs` and the result have the oldest first."""
-    newest = {origin: run for run in runs if (origin := read_origin(run))}
-    current = {*newest.values(), *runs[-1:]}
+    newest: dict[Origin, Path] = {}
+    for run in runs:
+        if origin := read_origin(run):
+            newest[origin] = run
+    current = set(newest.values())
+    if runs:
+        current.add(runs[-1])  # Nothing has replaced the last run, even if it has no origin.
     return [run for run in runs if run in current]
 
 

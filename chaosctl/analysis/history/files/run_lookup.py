@@ -55,11 +55,14 @@ def _find_run(name: str, results: Path) -> Path:
 
     # "paxos" is a built-in experiment, and may also be the name of one of the user. The newer run counts.
     experiments = [results / each.replace("/", "-") for each in (name, resolve_name(name)) if each]
-    for paths in ([Path(name)], [results / name, *experiments]):
+    as_written = [Path(name)]
+    in_results = [results / name, *experiments]
+    for paths in (as_written, in_results):
         try:
-            runs = [run for path in paths if (run := _run_at(_follow_latest_link(path, results)))]
+            found = [_run_at(_follow_latest_link(path, results)) for path in paths]
         except (OSError, ValueError) as error:  # ValueError: a null byte in the name, or a `latest` that is no text.
             raise BadInput(f"{name}: cannot be read: {error}") from error
+        runs = [run for run in found if run is not None]
         if runs:
             return max(runs, key=_start_order)
     raise _no_such_run_error(name, results)

@@ -130,7 +130,9 @@ def require_whole_logs(folder: Path) -> None:
     Not even a failure would be certain, because a lost row may be the write or the fault that explains it.
     """
     metadata = read_json(folder / RUN_FILE)
-    if isinstance(metadata, dict) and "declared" in metadata and (damage := _damaged_logs(folder, metadata)):
+    if not isinstance(metadata, dict) or "declared" not in metadata:
+        return
+    if damage := _damaged_logs(folder, metadata):
         raise BadInput(f"{folder}: {' '.join(damage)} Copy the whole run again, or repeat it.")
 
 
@@ -213,12 +215,14 @@ def _validate_runner_events(file: Path, events: Iterable[EventRow]) -> None:
 def _damaged_logs(folder: Path, metadata: dict[str, Any]) -> list[str]:
     """Return a sentence for each log that differs from its count in run.json. A killed run has left no counts."""
     written = validate_json(folder / RUN_FILE, metadata.get("rows", {}), dict[str, int])
+    if not written and not metadata.get("complete"):
+        return []
     sentences = []
-    for name in LOG_FILES if written or metadata.get("complete") else ():
+    for name in LOG_FILES:
         count = count_rows(safe_join(folder, name))
         if count is None:
             sentences.append(f"{name} is cut off or damaged.")
-        elif count != written.get(name, count):
+        elif name in written and count != written[name]:
             sentences.append(f"{name} has {count:,} {plural(count, 'row')}, but the run wrote {written[name]:,}.")
     return sentences
 

@@ -97,7 +97,11 @@ def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]
 def _still_on_their_way(missed: set[Write], reads: list[Read]) -> set[Write]:
     """Return the writes that some node has at the end, and that only came too late for the final reads of others."""
     kept = kept_somewhere(missed, reads)
-    last_miss_ns = {write: read.call.invoked.time for read in reads for write in read.missed if write in kept}
+    last_miss_ns: dict[Write, int] = {}
+    for read in reads:
+        for write in read.missed:
+            if write in kept:
+                last_miss_ns[write] = read.call.invoked.time
     return {write for write in kept if last_miss_ns[write] - write.call.ended_ns < MAX_REPLICATION_LAG_NS}
 
 
@@ -139,7 +143,8 @@ def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]
         if write.call.outcome != "fail":
             possible_writes[write.key, write.value].append(write)
     acknowledged = acknowledged_by_key(writes)
-    for read in (read for read in reads if read.call.invoked.final):
+    final_reads = [read for read in reads if read.call.invoked.final]
+    for read in final_reads:
         # The writes whose value the read returned. If it found nothing, there are none, and every write is lost.
         sources = [write for value in read.values for write in possible_writes[read.key, hashable(value)]]
         for write in acknowledged[read.key]:
@@ -181,7 +186,8 @@ def _values_of_stale_reads(reads: list[Read]) -> dict[str, set[CanonicalJson]]:
     values: defaultdict[str, set[CanonicalJson]] = defaultdict(set)
     for read in reads:
         if read.missed:
-            values[read.key].update(map(json_key, read.values), (_as_key_value(write)[1] for write in read.missed))
+            values[read.key].update(map(json_key, read.values))
+            values[read.key].update(value for _key, value in map(_as_key_value, read.missed))
     return values
 
 

@@ -78,7 +78,10 @@ def compare_sets(recording: Recording) -> Visibility:
             if removal.value in returned_values:
                 read.missed.append(removal)
 
-    lost = {write for read in reads if read.call.invoked.final for write in read.missed}
+    lost: set[Write] = set()
+    for read in reads:
+        if read.call.invoked.final:
+            lost.update(read.missed)
     return Visibility(sorted(adds + removals, key=lambda write: write.invocation_index), reads, lost)
 
 

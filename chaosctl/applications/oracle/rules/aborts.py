@@ -96,7 +96,8 @@ def _describe(rows: list[Change], leftovers: Leftovers, statuses: Statuses) -> s
     texts = [leftovers.describe(rows)]
     for request in statuses.planned_aborts:
         planned = Leftovers(statuses.rows_of(request), statuses.for_request(request))
-        further, lacking = [], list(planned.rows)
+        further = []
+        lacking = list(planned.rows)
         for row in rows:
             alike = [each for each in lacking if planned.outline(each) == leftovers.outline(row)]
             if alike and (row in leftovers.possible_records or _have_own_amounts([row], statuses)):
@@ -166,7 +167,8 @@ def _have_own_amounts(rows: list[Change], statuses: Statuses) -> bool:
         if moves_amount(row):
             return False
         for path in row.cells:
-            amount, expected = row.step_at(path), statuses.done_values[row.table, path]
+            amount = row.step_at(path)
+            expected = statuses.done_values[row.table, path]
             is_unexpected = amount and expected and amount not in expected
             if is_unexpected and not statuses.is_status_column(row, path):
                 return False

@@ -87,7 +87,9 @@ class BrokenInvariant(NamedTuple):
 
     def names(self, comparison: DataComparison) -> list[str]:
         """Return the tables and columns that differ, as `[expect]` names them."""
-        if self.name or self.column:
-            return [self.name or name_of(self.rows.surplus[0], self.column)]
+        if self.name:
+            return [self.name]
+        if self.column:
+            return [name_of(self.rows.surplus[0], self.column)]
         mismatches = self.rows, *(diff.wrong for diff in self.other_endings)
         return sorted({name for rows in mismatches for name in differing_names(rows, comparison)})

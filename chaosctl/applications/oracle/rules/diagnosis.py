@@ -40,7 +40,7 @@ class Diagnosis(NamedTuple):
     doubt: str
     """Why the evidence is not conclusive, or "" if it is."""
     choices: list[list[str]]
-    """Those of its `Review`, if it is one."""
+    """The choices of its `Review`, if it is one."""
 
     @property
     def is_question(self) -> bool:
@@ -62,10 +62,11 @@ def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequenc
     harm = DataHarm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
     # A refund in place of the goods and one beside them get two kinds, so that one key does not accept both.
     is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
+    kind: SymptomKind = "lost" if is_left_by_failure else anomaly.type.kind
     may_be_late = _may_be_late(anomaly)
     return Diagnosis(
         anomaly=anomaly,
-        kind=_refined_kind("lost" if is_left_by_failure else anomaly.type.kind, harm, analysis),
+        kind=_refined_kind(kind, harm, analysis),
         harm=harm,
         subjects=list(anomaly.subjects) or sorted(tables_of(anomaly.rows.changes)),
         deviations=deviations,

@@ -124,7 +124,11 @@ def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
 def _sources_of_effects(rows: list[Change], analysis: TrialAnalysis) -> list[str]:
     """Return the tables and keys whose entries these rows of declared effects count, such as a list in Redis."""
     names = {row.table for row in rows if row.store == "effect"}
-    return [table for name, effect in analysis.warm_up.effects.items() if name in names for table in effect.tables]
+    tables: list[str] = []
+    for name, effect in analysis.warm_up.effects.items():
+        if name in names:
+            tables += effect.tables
+    return tables
 
 
 def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], comparison: DataComparison) -> bool:
@@ -169,8 +173,11 @@ def repeat_is_whole(analysis: TrialAnalysis) -> BrokenInvariant | None:
     closest = analysis.closest
     if closest is None or closest.ending is not Ending.TWICE or not closest.is_match or analysis.has_failed[-1]:
         return None
-    for once in (diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT):
-        if any(row.verb == "new" for row in once.expected) and {row.verb for row in once.wrong.changes} == {"changed"}:
+    diffs_from_once = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
+    for once in diffs_from_once:
+        usually_adds_rows = any(row.verb == "new" for row in once.expected)
+        differs_only_in_updates = {row.verb for row in once.wrong.changes} == {"changed"}
+        if usually_adds_rows and differs_only_in_updates:
             return _wrong_rows(REPEATS_PART, once)
     return None
 
@@ -235,7 +242,8 @@ def row_counts_within_range(analysis: TrialAnalysis) -> BrokenInvariant | None:
         store, table, verb = kind
         if store == "redis" or verb != "new":
             continue
-        count, fewest, most = len(actual[kind]), min(counts), max(counts)
+        count = len(actual[kind])
+        fewest, most = min(counts), max(counts)
         if count > most:
             nearest_count = most
         elif count < fewest and not all(analysis.has_failed):

@@ -78,7 +78,9 @@ def is_left_by_failure(rows: Mismatch, analysis: TrialAnalysis) -> bool:
         if not is_new_row or _total_amount(analysis.comparison.project(row).values()):
             return False
     if first_attempt := _before_retry(analysis):
-        return tables <= tables_of(first_attempt.actual) < tables_of(analysis.actual)
+        of_first_attempt = tables_of(first_attempt.actual)
+        has_retry_got_further = of_first_attempt < tables_of(analysis.actual)
+        return tables <= of_first_attempt and has_retry_got_further
     return closest.ending is Ending.ONE_FAILS
 
 

@@ -63,7 +63,7 @@ class _Explanation(NamedTuple):
 
 
 def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
-    """Try each ending, because a counter of attempts can make the wrong one look closest."""
+    """Return the narrowest explanations of all endings, as a counter of attempts can make a wrong one look closest."""
     explanations = [_explain(diff, analysis) for diff in analysis.diffs]
     narrowest: list[_Explanation] = []
     for each in sorted(explanations, key=_Explanation.width):
@@ -76,13 +76,14 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
     if not best.names:
         return None
     anomaly = invariants.difference_from(best.diff, analysis)._replace(other_endings=[each.diff for each in others])
-    return Review(anomaly, [each.names for each in (best, *others)])
+    return Review(anomaly, [each.names for each in narrowest])
 
 
 def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
     """Ignore undeclared names until the trial is right, or until only declared data differs from this ending."""
     ignored: list[str] = []
-    rest, rows = analysis, diff.wrong
+    rest = analysis
+    rows = diff.wrong
     while names := _next_names(rows, rest):
         ignored = outermost([*ignored, *names])
         rest = analysis.ignoring(ignored)
@@ -132,7 +133,8 @@ def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
 
     gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
     lost = gone - tables_among(gone, analysis.warm_up.polled)  # A timer may purge a table that it polls.
-    if analysis.has_failed == [False]:  # After an error, the program may have taken its rows back.
+    has_succeeded_at_once = analysis.has_failed == [False]
+    if has_succeeded_at_once:  # After an error, the program may have taken its rows back.
         untouched = tables_of(rows.missing) - tables_of(analysis.actual)
         lost |= tables_among(untouched, _committed_before_fault(analysis))
     return tables_among(lost, stored)

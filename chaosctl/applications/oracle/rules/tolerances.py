@@ -172,7 +172,8 @@ def _numbers_drawn(tokens: set[tuple[str, str]], rows: list[Change]) -> set[floa
     for row in rows:
         for path, (_old, new) in row.cells.items():
             if (row.table, path) in tokens and isinstance(new, float):
-                numbers.update(new - back for back in range(int(min(row.step_at(path), MAX_DRAWN_TOKENS))))
+                drawn_count = int(min(row.step_at(path), MAX_DRAWN_TOKENS))
+                numbers.update(new - back for back in range(drawn_count))
     return numbers
 
 

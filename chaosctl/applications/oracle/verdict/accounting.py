@@ -58,11 +58,8 @@ class WriteCoverage:
         """Add one instance, with its trials. `tested` names the requests that the plan has trials for."""
         warm_up = reference.warm_up
         requests = [request for request in warm_up.requests if request.name in tested]
-        untested = [
-            each.name
-            for each in warm_up.requests
-            if (each.is_safe or each.is_only_passed_on) and each.name not in tested
-        ]
+        without_trials = [request for request in warm_up.requests if request.name not in tested]
+        untested = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
         if untested:
             self.notes.append(f"Faults in {join_names(untested)}.")
         self.gaps += unread_stores(reference, tested)
@@ -121,9 +118,8 @@ class WriteCoverage:
         is_read = is_one_of(reference.warm_up.tables) and not is_too_large
         if is_read:
             if not is_one_of(reference.scope([request.name]).tables):
-                self._not_compared["Writes that change nothing, are undone, or only set a recent time to now"].add(
-                    table
-                )
+                reason = "Writes that change nothing, are undone, or only set a recent time to now"
+                self._not_compared[reason].add(table)
             return
         # A write to a view or a partition shows as a change of a table that no statement names.
         may_be_alias = not is_too_large and _changes_without_write(reference, request)
@@ -252,7 +248,8 @@ def _lasting_queue_keys(reference: ReferenceBehavior, run: ReferenceRun) -> set[
 
 def _has_visible_job_result(reference: ReferenceBehavior, request: KnownRequest) -> bool:
     """Return whether a request has a declared effect, or a compared change that may come from a worker."""
-    warm_up, changes = reference.warm_up, _compared_changes(reference, request)
+    warm_up = reference.warm_up
+    changes = _compared_changes(reference, request)
     if any(change.store == "effect" for change in changes):
         return True
     if not warm_up.has_worker:

@@ -210,7 +210,8 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
     for group in sorted(_merged(by_cause), key=_worst_rank):
         name = group[0].cause.name
         subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
-        cause, number = Cause(name, subjects), 1
+        cause = Cause(name, subjects)
+        number = 1
         while cause in groups:
             number += 1
             cause = Cause(f"{name} ({number})", subjects)

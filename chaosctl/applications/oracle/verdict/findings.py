@@ -105,8 +105,8 @@ def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
 
 def _counted(search: Search, judged: Sequence[JudgedInstance]) -> Iterator[tuple[int, int, Judgement]]:
     """Yield each trial that counts, after the number of its run and its position there."""
-    for number, (run, (_reference, judgements)) in enumerate(zip(search.runs, judged, strict=True)):
-        for position, judgement in enumerate(judgements):
+    for number, (run, instance) in enumerate(zip(search.runs, judged, strict=True)):
+        for position, judgement in enumerate(instance.judgements):
             is_missed_repetition = run.repeats and judgement.trial.not_injected_reason
             is_selected = run.trials is None or judgement.trial.name in run.trials
             if is_selected and not is_missed_repetition:
@@ -188,7 +188,7 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
 
 
 def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Finding:
-    """Return a difference to review. Both answers are whole values, because a file has one of each."""
+    """Return a difference to review. Its `ignore` and `matters` replace the file's, so they include those."""
     first = group.suspects[0]
     shown = replace(first, symptom=first.symptom.about(group.ignore))
     shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)

@@ -101,7 +101,8 @@ def _swapped_values(deviation: SwappedValues, comparison: DataComparison) -> Dif
 def _wrong_values(deviation: WrongValues, comparison: DataComparison) -> DifferenceLine:
     rows, path, name = deviation.rows, deviation.path, deviation.column
     actual, expected = _contrasted(_column_values(path, rows.surplus), _column_values(path, rows.missing))
-    actual_steps, expected_steps = _steps_at(path, rows.surplus, comparison), _steps_at(path, rows.missing, comparison)
+    actual_steps = _steps_at(path, rows.surplus, comparison)
+    expected_steps = _steps_at(path, rows.missing, comparison)
     are_all_steps = len(actual_steps) + len(expected_steps) == len(rows.changes)
     if are_all_steps:
         did = _steps_text(actual_steps, "rose by", "fell by")
@@ -130,9 +131,11 @@ def _missing_update(deviation: MissingUpdate, comparison: DataComparison) -> Dif
 
 
 def _extra_update(deviation: ExtraUpdate) -> DifferenceLine:
-    update, path, name = deviation.rows.surplus[0], deviation.path, deviation.column
+    update = deviation.rows.surplus[0]
+    path, name = deviation.path, deviation.column
     step = update.step_at(path)
-    did = f"ends {abs(step):.12g} {'above' if step > 0 else 'below'} its old value"
+    direction = "above" if step > 0 else "below"
+    did = f"ends {abs(step):.12g} {direction} its old value"
     sentence = f"{_escaped(name)} {did}. {{}}, it does not change."
     return DifferenceLine(deviation.table, name, cell_text(update, path), "unchanged", sentence, deviation.trend)
 
@@ -143,9 +146,11 @@ def _wrong_count(deviation: WrongCount, comparison: DataComparison) -> Differenc
     example = rows.changes[0]
     noun = _NOUNS[example.store]
     if example.store in ("call", "mail"):
-        name, (did, does) = f"{example.table}, {noun}s", ("got", "gets")
+        name = f"{example.table}, {noun}s"
+        did, does = "got", "gets"
     else:
-        name, (did, does) = f"{example.table}, {example.verb} {noun}s", _VERBS[example.verb]
+        name = f"{example.table}, {example.verb} {noun}s"
+        did, does = _VERBS[example.verb]
 
     if example.store == "effect" and example.verb == "new":
         sentence = _effect_sentence(example.table, actual_count, expected_count)
@@ -193,7 +198,8 @@ def _contrasted(actual: list[str], expected: list[str]) -> tuple[str, str]:
     """Return a short text for each list. What only that list has comes first, and the first of it is never cut off."""
 
     def text(items: list[str], others: list[str]) -> str:
-        own, shared = Counter(items) - Counter(others), Counter(items) & Counter(others)
+        own = Counter(items) - Counter(others)
+        shared = Counter(items) & Counter(others)
         ordered = [*own.elements(), *shared.elements()]
         least_chars = len(ordered[0]) + len(", ...") if own and others else 0
         return shorten(", ".join(ordered), max(MAX_SHOWN_CHARS, least_chars))
@@ -219,7 +225,10 @@ def _common_cells(rows: list[Change], comparison: DataComparison) -> list[str]:
 
 
 def _steps_text(steps: list[Delta], up: str, down: str) -> str:
-    texts = [f"{down if step.size < 0 else up} {abs(step.size):.12g}" for step in sorted(steps)]
+    texts = []
+    for step in sorted(steps):
+        verb = down if step.size < 0 else up
+        texts.append(f"{verb} {abs(step.size):.12g}")
     return _short(" and ".join(texts))
 
 
@@ -240,7 +249,9 @@ def cell_text(change: Change, path: str) -> str:
     if isinstance(new, Moment):
         return "now" if abs(new.ahead_s) < TOLERANCE_S else _time_text(new.ahead_s, "ahead", "ago")
     if isinstance(new, float):
-        return f"{new - old:+.12g} ({old:.12g} -> {new:.12g})" if isinstance(old, float) else f"{new:.12g}"
+        if isinstance(old, float):
+            return f"{new - old:+.12g} ({old:.12g} -> {new:.12g})"
+        return f"{new:.12g}"
     return "NULL" if new is None else _quoted(new)
 
 
@@ -250,11 +261,14 @@ def _quoted(text: str) -> str:
         return f"text {text}" if count == 1 else f"text {DIGEST_MARK}{crc32(text.encode()):08x} of {count} words"
     if ROW_REFERENCE.fullmatch(text):
         return text.strip("<>")
-    return {TIME: "a time", "true": "true", "false": "false"}.get(text, f'"{text}"')
+    if text == TIME:
+        return "a time"
+    return text if text in ("true", "false") else f'"{text}"'
 
 
 def _time_text(seconds: float, forwards: str, backwards: str) -> str:
     units = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
+    # A time that is 1 % short of a unit still gets that unit: "1 day", and not "23.9 hours".
     unit = next((name for name, size in units.items() if abs(seconds) >= 0.99 * size), "second")
     amount = round(abs(seconds) / units[unit], 1)
     noun = unit if amount == 1 else f"{unit}s"

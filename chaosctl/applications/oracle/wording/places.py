@@ -284,8 +284,10 @@ def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> 
     logged: list[LoggedTrace] = []
     known: set[StackFrame] = set()
     for trace, occasion in _traces(trial, names, injected):
-        if new := [position for position, frame in enumerate(trace.frames) if frame not in known]:
-            logged.append(LoggedTrace(trace.service, trace.error, trace.frames[: new[-1] + 1], occasion))
+        new_positions = [position for position, frame in enumerate(trace.frames) if frame not in known]
+        if new_positions:
+            up_to_last_new = trace.frames[: new_positions[-1] + 1]
+            logged.append(LoggedTrace(trace.service, trace.error, up_to_last_new, occasion))
             known.update(trace.frames)
     return logged[:MAX_TRACES]
 

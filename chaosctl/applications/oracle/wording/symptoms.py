@@ -17,7 +17,7 @@ import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant, SymptomKind
-from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of
+from chaosctl.applications.oracle.rules.deviations import Deviation, SwappedValues, WrongCount, deviations_of
 from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import DataHarm, reversed_columns
@@ -216,13 +216,13 @@ def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
 
 def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
     """Return a text that names each wrong table, or its first wrong column."""
-    differences = _differences_from(diff, analysis)
+    deviations = deviations_of(diff.wrong, diff.expected, analysis)
     # A value that is merely different may be that of the retry, such as the next number of an invoice.
-    relevant = [each for each in differences if each.trend != "other"] or differences
+    relevant = [each for each in deviations if each.trend != "other"] or deviations
     name_by_table: dict[str, str] = {}
-    for difference in relevant:
-        is_column = difference.name.startswith(f"{difference.table}.")
-        name_by_table.setdefault(difference.table, difference.name if is_column else difference.table)
+    for deviation in relevant:
+        is_about_whole_rows = isinstance(deviation, SwappedValues | WrongCount)
+        name_by_table.setdefault(deviation.table, deviation.table if is_about_whole_rows else deviation.column)
     return names_text(list(name_by_table.values()))
 
 

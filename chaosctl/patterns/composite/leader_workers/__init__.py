@@ -30,15 +30,15 @@ from chaosctl.patterns.composite.leader_workers.worker import Worker
 def place_roles(nodes: list[str]) -> Placement:
     """Make n1 (the first leader) and n2 supervisors, the other nodes workers, and all nodes arbiters."""
     # With fewer than three nodes, none is left to be a worker, so the last node is one too.
-    return {"supervisor": nodes[:2], "worker": nodes[2:] or nodes[-1:], "arbiter": nodes}
+    workers = nodes[2:] if len(nodes) > 2 else nodes[-1:]
+    return {"supervisor": nodes[:2], "worker": workers, "arbiter": nodes}
 
 
 def fate_of_tasks(played: Played) -> Iterator[CardLine]:
     """Yield how many tasks are confirmed, and how often workers have run one again."""
     runs = [event["task"] for event in played.reported("started") if "task" in event]
-    yield CardLine(
-        f"Tasks confirmed as done: {len(played.confirmed('task'))}. Run again: {len(runs) - len(set(runs))}."
-    )
+    repeat_count = len(runs) - len(set(runs))
+    yield CardLine(f"Tasks confirmed as done: {len(played.confirmed('task'))}. Run again: {repeat_count}.")
 
 
 LEADER_WORKERS = Pattern(

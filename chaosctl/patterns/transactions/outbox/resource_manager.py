@@ -83,7 +83,8 @@ class ResourceManager(Role[OutboxOptions]):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         def text(message: OutboxMessage) -> str:
-            return accounts.effects_text(message.steps[0]) + (f", try {message.tries + 1}" if message.tries else "")
+            effects = accounts.effects_text(message.steps[0])
+            return f"{effects}, try {message.tries + 1}" if message.tries else effects
 
         return {
             "balances": accounts.BALANCES,

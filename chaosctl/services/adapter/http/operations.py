@@ -95,7 +95,7 @@ class HttpOperations(ABC):
 
 
 class StandardOperations(HttpOperations):
-    """Those of a workload such as "key-value". The name of each says whether it has a value, and may be refused."""
+    """The operations of a workload such as "key-value". Their names say which have a value or may be refused."""
 
     def perform(self, session: HttpSession, operation: Operation) -> object:
         if "preflight" in operation:
@@ -149,7 +149,7 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
 
 
 class OwnOperations(HttpOperations):
-    """Those that the user has named, and the requests of a scenario. The value of each is the ID of its effects."""
+    """The user's own operations, and the requests of a scenario. The value of each is the ID of its effects."""
 
     def perform(self, session: HttpSession, operation: Operation) -> str:
         if "file" in operation:
@@ -169,8 +169,8 @@ class OwnOperations(HttpOperations):
 def _relay(session: HttpSession, operation: Operation) -> str:
     """Send the request in the operation's `file`, which exists until the client gives up, and fill `response_file`.
 
-    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. Those in `expected` are one
-    even if they usually mean an outage. Files keep cookies out of logs.
+    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. The statuses in `expected` are healthy
+    even if they usually mean an outage. We use files instead of messages, so that no cookie gets into a log.
     """
     try:
         request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
@@ -182,12 +182,13 @@ def _relay(session: HttpSession, operation: Operation) -> str:
         raise Indeterminate(f"no answer: {error.__cause__}") from error
     if Path(operation["file"]).exists():
         Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
-    if response.status in operation["expected"]:
-        raise Refused(f"status {response.status}", ErrorCode.PRECONDITION_FAILED)
-    if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-        raise Indeterminate(f"status {response.status}")
-    if response.status >= HTTPStatus.BAD_REQUEST:
-        is_usual = operation["refusals"] is None or response.status in operation["refusals"]
+    status = response.status
+    if status in operation["expected"]:
+        raise Refused(f"status {status}", ErrorCode.PRECONDITION_FAILED, status=status)
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        raise Indeterminate(f"status {status}", status=status)
+    if status >= HTTPStatus.BAD_REQUEST:
+        is_usual = operation["refusals"] is None or status in operation["refusals"]
         is_outage = response.is_outage or not is_usual
-        raise Refused(f"status {response.status}", None if is_outage else ErrorCode.PRECONDITION_FAILED)
+        raise Refused(f"status {status}", None if is_outage else ErrorCode.PRECONDITION_FAILED, status=status)
     return str(operation["id"])

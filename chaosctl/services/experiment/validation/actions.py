@@ -71,8 +71,9 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     known = sorted({name for service in system.services.values() for name in service.actions})
     if scope.diagnostics.has_error_at("system"):
         return
-    services = _targeted(system, target or "all").values()
-    of_leader = {name for service in services for name, each in service.actions.items() if each.leader_only}
+    of_leader: set[str] = set()
+    for service in _targeted(system, target or "all").values():
+        of_leader.update(name for name, table in service.actions.items() if table.leader_only)
     if not known:
         table = path_text(system.path_of(next(iter(system.services))))
         scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
@@ -149,9 +150,8 @@ def _check_keys(
         if key not in (*KEYS_BY_FORM[form], "leave_out"):
             scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
 
-    tells_leader = service.leader or (
-        scope.can_ask_service_for_leader and not scope.experiment.system.has_leader_request
-    )
+    server_tells_leader = scope.can_ask_service_for_leader and not scope.experiment.system.has_leader_request
+    tells_leader = service.leader or server_tells_leader
     if action.leader_only and not tells_leader:
         scope.diagnostics.add((*path, "leader_only"), "needs a `leader` request, which tells who leads.", at_key=True)
 
@@ -178,7 +178,8 @@ def _check_ports(scope: Scope[ServiceExperiment], words: list[str], service: Ser
 
 def _targeted(system: ServiceSystem, target: Target | None) -> dict[str, ServiceTable]:
     """Return the services from whose nodes a target may choose, by name."""
-    replicas, nodes = system.replicas(), system.node_names()
+    replicas = system.replicas()
+    nodes = system.node_names()
     nodes_by_word = dict.fromkeys((*LEADER_TARGETS, FOLLOWER), system.leader_candidates())
     nodes_by_word |= {node: [node] for node in nodes} | replicas
     chosen = {node for word in target_names(target) for node in nodes_by_word.get(word, nodes)}
