@@ -10,7 +10,6 @@ brings in its BEGIN and COMMIT.
 Some work refers to the request only by another key, such as the number of a row, and is not found under load.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Literal, NamedTuple
@@ -19,6 +18,7 @@ import msgspec
 
 from chaosctl.analysis.history.effects import attempts_of
 from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.order import body_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
@@ -365,7 +365,6 @@ def _label_of(sent: MessageRow) -> str:
     """Return the label of a message. An answer to a client says only how the request has ended."""
     if sent.connection or not sent.is_answer:
         return sent.type
-    # The log may have only the start of a body, which is no valid JSON.
-    if http_status := re.search(f'"{HTTP_STATUS}":([0-9]+)'.encode(), bytes(sent.body)):
-        return http_status[1].decode()
+    if http_status := body_of(sent).get(HTTP_STATUS):
+        return str(http_status)
     return "error" if sent.type == "error" else "ok"

@@ -425,8 +425,7 @@ class Server(Role["PrimaryBackupOptions"]):
             self.uncopied = dict(batch)
             if not batch:
                 continue
-            error = await self.replicate(view, batch)
-            if error is None and view == self.view:
+            if await self.replicate(view, batch) is None and view == self.view:  # None means no error.
                 self.copied_up_to = highest_sequence(batch)
 
 

@@ -245,8 +245,7 @@ class ResourceManager(Role["SagaOptions"]):
         except RpcError as error:
             if error.code != ErrorCode.ABORT:
                 raise
-            is_refused = await self.refuse(request.gid)
-            if is_refused:  # Else a duplicate has executed the step meanwhile.
+            if await self.refuse(request.gid):  # Else a duplicate has executed the step meanwhile.
                 raise
         await self.reply(request, Done())
 

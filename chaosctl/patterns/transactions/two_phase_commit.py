@@ -328,8 +328,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         """Send the next participant its work, or begin phase 1 after the last. Abort if an answer comes too late."""
         answered = list(transaction.worked.values())
         if transaction.work:
-            participant, work = transaction.work.pop(0)
-            await self.send(participant, work)
+            await self.send(*transaction.work.pop(0))  # A participant and its work.
         else:
             for worked in answered:
                 await self.reply(worked, Prepare(gid=transaction.gid))

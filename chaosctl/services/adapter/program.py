@@ -135,7 +135,13 @@ class Program(System):
             return self._has_worker_started()
         response = session.get_ready_url(self._values)
         if self._should_log_in(response):
-            response = session.get_ready_url(session.logged_in_values())
+            try:
+                values = session.logged_in_values()
+            except Refused as error:
+                if isinstance(error.__cause__, Indeterminate):  # A login that gets a 500 is broken, and not slow.
+                    error.status = error.__cause__.status
+                raise
+            response = session.get_ready_url(values)
         # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
         # may need it in order to start.
         session.close()
