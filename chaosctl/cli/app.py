@@ -171,7 +171,7 @@ def _write_docstring(command: Any, formatter: Any) -> None:
     with formatter.indentation():
         for paragraph in (command.help or "").split("\n\n"):
             text = " ".join(paragraph.split())
-            if text.startswith("Example: "):  # A command is copied, so it stays on one line.
+            if text.startswith("Example: "):  # Users copy the example, so it must stay on one line.
                 formatter.write(f"  {text}\n")
             else:
                 formatter.write_text(text)

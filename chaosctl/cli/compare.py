@@ -1,6 +1,10 @@
 """`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results.
 
 This module turns the options into columns, and prints and saves the result. `search/compare/` runs the columns.
+
+A *column* is one variant, with its runs for all seeds. Usually the options list all columns. With a range, such as
+`--vary workload.rate=10..200`, a `RangeSearch` instead adds a column for each value that it tries. A value *holds* if
+its runs pass all checks and thresholds.
 """
 
 import shutil
@@ -188,7 +192,7 @@ def _print(
 
 
 def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
-    """Print the table, and on stderr what explains the exit code."""
+    """Print the table as CSV on stdout. The sentences that explain the exit code go to stderr."""
     runs: list[tidy_csv.MeasuredRun] = []
     for column in comparison.columns:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
@@ -214,7 +218,10 @@ def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str,
 
 
 def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
-    """Return how a few experiments describe themselves. An override could make a description untrue."""
+    """Return the description of each column's experiment by the column's label, unless there are too many columns.
+
+    A column with overrides is left out, because an override could make the description untrue.
+    """
     if len(columns) > compare_text.MAX_NAMED_EXPERIMENTS:
         return {}
     described = [column for column in columns if column.experiment.description and not column.overrides]
@@ -268,7 +275,11 @@ def _require_known_metric(name: str) -> None:
 
 
 def _load_with_equal_timers(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
-    """Load the columns, and again if some need the default timers of a slower one."""
+    """Load the columns so that all have the same default timeouts.
+
+    Default timeouts grow with the latency of an experiment's network. If they differ between columns, we load the
+    columns a second time, with overrides that give them the longest of those timeouts.
+    """
     columns = _load_columns(specs, overrides, simulate=simulate)
     timers = overrides_for_equal_timers([column.experiment for column in columns])
     if any(timers):
@@ -301,9 +312,10 @@ def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simu
 
 
 def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count: int) -> Diagnostic:
-    """Return an error with the variants that have it, because the file may be valid by itself."""
+    """Return the error with the names of the variants in which it occurs, because the file may be valid by itself."""
     for override in failed[0].overrides:
-        if error.file == f"--set {override}":  # It comes from an option such as --vary: the user has typed no --set.
+        # The override comes from an option such as --vary, so the error must not name a --set that nobody typed.
+        if error.file == f"--set {override}":
             error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
             break
     is_everywhere = column_count > 1 and len(failed) == column_count
@@ -315,7 +327,8 @@ def _run_columns(
 ) -> Path:
     """Run every column with every seed, and return the folder that was created for the comparison.
 
-    `conduct` gets a function that runs the columns. It may add columns, and call that function again.
+    `conduct` gets a function that runs the columns, and by default calls it once. The search of a range instead
+    calls it again each time that it has added columns.
     """
     folder = create_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
@@ -352,7 +365,9 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
     linked: Iterable[int] = range(len(comparison.columns))
-    if "range" in document:  # A page for each of its many values would take longer than the search.
+    # For a range, we link only the values at which the outcome changes. Writing a page for each of the many values
+    # would take longer than the search.
+    if "range" in document:
         values = document["range"]["values"]
         shown = _beside_borders(values) or values[:1]
         linked = {each["column"] for each in shown if each["column"] is not None}
@@ -381,7 +396,10 @@ def _load_value(experiment: str, values: ValueRange, overrides: Sequence[str], r
 
 
 def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
-    """Return the command that repeats a seed which did not pass, if possible beside a value that holds."""
+    """Return a command that repeats one run of the range that did not pass, or "" if there is none.
+
+    We prefer a run whose value is next to a value that holds.
+    """
     values = document["range"]["values"]
     for value in (*_beside_borders(values), *values):
         if value["column"] is None or document["is_interrupted"]:
@@ -395,7 +413,7 @@ def _command_for_nearest_failure(document: CompareDocument, experiment: str, res
 
 
 def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
-    """Return both values of each pair of neighbours of which only one holds."""
+    """Return the values on both sides of each border, where one value holds and its neighbour does not."""
     beside = []
     for lower, higher in pairwise(values):
         if (lower["outcome"] == "pass") != (higher["outcome"] == "pass"):

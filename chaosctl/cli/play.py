@@ -81,6 +81,7 @@ def play(
 
 
 def _list_challenges() -> None:
+    """Print the command and the goal of each challenge, which is a task that a pattern sets for the player."""
     goals = {}
     for name in PATTERNS:
         if challenge := load_pattern(name).challenge:
@@ -92,6 +93,7 @@ def _list_challenges() -> None:
 
 
 def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
+    """Return what the page shows after a game: the verdict, the report, the saved file and the command to repeat it."""
     report = io.StringIO()
     console = Console(width=MAX_TEXT_WIDTH, file=report, color_system=None, highlight=False)
     screen.render(run, console)
@@ -102,7 +104,7 @@ def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
 
 @contextmanager
 def _ending_at_signals(engine: Engine) -> Iterator[None]:
-    """Let Ctrl-C, SIGTERM or a closed terminal end the game as its button does. The game is over after the block."""
+    """Let Ctrl-C, SIGTERM or a closed terminal end the game like the Finish button. Leaving the block ends it too."""
     numbers = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)]
     previous = {number: signal.signal(number, lambda *_: engine.end()) for number in numbers}
     try:
@@ -116,4 +118,5 @@ def _ending_at_signals(engine: Engine) -> Iterator[None]:
 def _open_browser(address: str) -> None:
     """Open the page if there is a screen. Without one, Python would start a text browser in the terminal."""
     if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):
-        threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()  # It may wait for the browser.
+        # We use a thread, because `webbrowser.open` may block until the browser exits.
+        threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()

@@ -76,10 +76,11 @@ def report(
     else:
         folders = find_runs(names, results)
         hidden = _hidden_failures(names, folders, results)
+        # A hidden failure usually gets one line at the end. The failures in `in_full` get a whole report instead.
         in_full: list[Path] = []
         if as_markdown:  # A page for CI shows every failure.
             in_full = hidden
-        elif as_json:  # A script that reads the JSON of one file still gets a single object.
+        elif as_json:  # A script that asks about one experiment file must still get a single object.
             in_full = [run for run in hidden if not _shares_file(run, folders)]
         for folder in in_full + folders:
             with showing_progress():
@@ -91,9 +92,11 @@ def report(
 
 
 def _hidden_failures(names: list[str], shown: list[Path], results: Path) -> list[Path]:
-    """Return the runs that were not as expected, and that a report of the newest runs, `shown`, would hide.
+    """Return the runs that were not as expected, and that a report of only the newest runs, `shown`, would hide.
 
-    They have the name of one of those but another origin, or without `names` they belong to the last command.
+    Runs with the same experiment name may have different *origins*, which means different files or options. A newer
+    pass of one origin must not hide the failure of another, so we look at the newest run of each origin, unless the
+    user has named a run's folder. If the user has named nothing, we also look at all runs of the last command.
     """
     candidates: list[Path] = []
     if not names:
@@ -183,7 +186,7 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
     """Print a run for the terminal, together with its comparison with the baseline, if it has one.
 
     A comparison that did not pass comes first. If that is the run's only problem, we leave out the report, unless
-    `show_all` is set. One that passed comes last.
+    `show_all` is set. A comparison that passed comes last.
     """
     from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
@@ -231,10 +234,15 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
 
 @showing_progress()
 def write_junit(file: Path, folders: Sequence[Path], errors: Mapping[str, str]) -> None:
-    """Write one file for these runs, and for the experiments that gave none. Raises RunError and BadInput."""
+    """Write one JUnit file for the runs in `folders`. Raises RunError or BadInput.
+
+    `errors` has the error message of each experiment that gave no run, by the experiment's name.
+    """
     from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
 
-    if file.suffix != ".xml":  # It may be the next argument, such as an experiment, which must not be overwritten.
+    # If the user forgot the file name, --junit has taken the next argument. That may be an experiment file, which we
+    # must not overwrite.
+    if file.suffix != ".xml":
         raise BadInput(f"--junit: needs the name of a file that ends in .xml, not {file}.")
     with suppress(OSError):  # `write_text` reports it.
         file.parent.mkdir(parents=True, exist_ok=True)

@@ -65,6 +65,7 @@ SaveBaseline = Annotated[
 ]
 
 SUGGESTED_TIME = "10m"
+"""The `--time` of the `explore` command that a report may suggest after a pass."""
 
 NO_RESULT = "The command ended before this experiment had a result."
 
@@ -129,7 +130,8 @@ def run(
         if simulate and not exit_first and can_simulate_in_parallel(plans):
             runs = stack.enter_context(parallel_simulations(plans, results))
 
-        # Each stays an error until it has a result, so that the reports of an interrupted command cannot be all green.
+        # Each experiment counts as an error until it has a result, so that the reports of an interrupted command cannot
+        # be all green.
         command.errors = dict.fromkeys(names, NO_RESULT)
         pending = zip(names, runs, strict=True)
         exit_code = _finish_runs(pending, baselines, command, printer, results, exit_first=exit_first)
@@ -183,7 +185,8 @@ def recorded_command(
 ) -> Iterator[CommandRuns]:
     """Record the runs of a command and write their reports, however it ends. An error is recorded under `name`."""
     command = CommandRuns()
-    if junit:  # Even after SIGKILL, CI must not find the green file of an earlier job.
+    # We write a failing JUnit file first, so that even after SIGKILL, CI cannot find the green file of an earlier job.
+    if junit:
         write_junit(junit, [], {name: NO_RESULT})
     try:
         yield command
@@ -200,13 +203,18 @@ def recorded_command(
 
 @dataclass
 class _RunPrinter:
-    """Shows each finished run as the options ask. In a list, only the surprises get their report, as in pytest."""
+    """Shows each finished run as the options ask.
+
+    Several experiments are shown as a list, as in pytest. A run that ends as expected takes one line there, and only a
+    *surprise*, which is any other result, gets its report.
+    """
 
     as_json: bool
     quiet: bool
     show_all: bool
     has_several: bool
     longer_command: str = ""
+    """The `explore` command that the report of a single experiment may suggest, to try more faults."""
     expected_count: int = 0
     surprises: list[Text] = field(default_factory=list)
 
@@ -227,7 +235,8 @@ class _RunPrinter:
         else:
             blank_lines = 1 if self.is_list else 0
             console.line(blank_lines)
-            if is_expected or not has_expected_verdict:  # Otherwise the regression is the only news.
+            # If the verdict is as expected and only the baseline is not met, we print just the comparison.
+            if is_expected or not has_expected_verdict:
                 screen.render(run, console, self.longer_command)
             if run.baseline:
                 print_comparison(run.baseline)
@@ -263,14 +272,21 @@ class _RunPrinter:
 
 
 def _with_baseline_option(plan: Plan) -> Plan:
-    """Note --baseline in a plan's origin, because a later run that is not compared says nothing about a regression."""
+    """Return the plan with --baseline in its origin, which records the file and the options of a run.
+
+    Reports look at the newest run of each origin. So a later run without --baseline, which says nothing about a
+    regression, cannot hide this run.
+    """
     if plan.origin is None:
         return plan
     return replace(plan, origin=plan.origin.with_option("--baseline"))
 
 
 def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) -> ExitCode:
-    """Save the comparison in a run's folder, and return its exit code. It may take minutes, so a failure skips it."""
+    """Compare an experiment with its baseline, save the result in the run's folder, and return its exit code.
+
+    The comparison may take minutes, so we skip it if the run has no verdict or has unexpectedly failed a check.
+    """
     verdict, _metrics = read_results(folder)
     has_failed_check = verdict is not None and any(each.result == "fail" for each in verdict.checks.values())
     if verdict is None or (has_failed_check and not verdict.as_expected):

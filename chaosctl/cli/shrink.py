@@ -81,14 +81,14 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
 
 
 def _load_with_programs(path: Path) -> Experiment:
-    """Load a file, with absolute paths for the programs that it names. The smaller experiments are elsewhere."""
+    """Load a file, and make the paths of its programs absolute, because the smaller experiments are saved elsewhere."""
     subject = subject_of(load_file(path, catalogue()))
     subject.locate_programs(path)
     return subject.experiment
 
 
 def _read_shrinkable_run(folder: Path) -> StoredRun:
-    """Return a run. Raises BadInput for a counterexample, because its experiment and seed do not repeat it."""
+    """Read a run. Raises BadInput if `chaosctl verify` made it, because no experiment and seed repeat such a run."""
     run = read_run(folder)
     if run.recording.info.setup.is_counterexample:
         advice = f"See its steps with: chaosctl report {shell_argument(folder)}"

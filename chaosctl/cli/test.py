@@ -153,7 +153,10 @@ def _plan(text: str, seed: int | None) -> Plan:
 
 
 def _origin(options: MaelstromOptions, text: str) -> Origin:
-    """Tell the test apart from others of its workload. The options are many, so a digest stands for them."""
+    """Return the `Origin` by which reports tell this test apart from other tests of the same workload.
+
+    It has the program's command, and a digest in place of the many options.
+    """
     digest = sha256(text.encode()).hexdigest()[:8]
     return Origin("chaosctl test", (" ".join(options.command), f"(options {digest})"))
 

@@ -1,6 +1,6 @@
-"""The terms under which `chaosctl list` finds what is built in, besides the words of its description.
+"""The extra terms by which `chaosctl list` finds built-in experiments, besides the words of their descriptions.
 
-`TOPICS` has those of textbooks. `SEARCH_TERMS` has the Chinese ones, and words that no description has.
+`TOPICS` has terms from textbooks. `SEARCH_TERMS` has Chinese terms, and English words that no description contains.
 """
 
 import re
@@ -11,12 +11,15 @@ from chaosctl.experiment.suggestions import SYNONYMS
 
 
 class Topic(NamedTuple):
-    """A textbook term, and the arguments of the command that shows its point."""
+    """A textbook term, and the arguments of a chaosctl command that demonstrates it."""
 
     term: str
     command: str
     prefixes: tuple[str, ...] = ()
-    """How the names of its experiments begin, if they do not tell the term. Their descriptions then begin with it."""
+    """The prefixes of the names of experiments whose descriptions `chaosctl list` should begin with the term.
+
+    They are needed only if the names themselves do not tell the term.
+    """
 
 
 TOPICS = (
@@ -31,7 +34,8 @@ TOPICS = (
     Topic("TCC", "run tcc/lost-try"),
     Topic("message transaction", "run message-transaction/producer-crash"),
     Topic("local message table", "run outbox/resend", ("outbox/",)),
-    Topic("Paxos", "run --simulate paxos/duel"),  # A race of milliseconds, which processes do not repeat.
+    # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
+    Topic("Paxos", "run --simulate paxos/duel"),
     Topic("Paxos, roles apart", "run paxos/roles-apart"),
     Topic(
         "contention",
@@ -103,22 +107,25 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Consensus, proposal, chosen, and the three roles.
     "共识 提案 选定 提议者 接受者 学习者 角色 proposer acceptor learner": ("paxos/",),
 }
-"""Terms, separated by spaces, and how the names of their experiments begin. The comments translate the terms."""
+"""Maps terms, separated by spaces, to the prefixes of their experiments' names. The comments translate the terms."""
 
 ENDING = re.compile(
     r"(?<=\w{3})(ability|able|ations?|ated?|ates|ions?|enc(y|es?|ies)|ents?|ings?|ies|ied|ed|es|e|y|(?<!s)s)$"
 )
-"""What the forms of a word differ in: "idempotency", "idempotence" and "idempotent" all become "idempot"."""
+"""Matches the suffix of an English word. Without it, "idempotency" and "idempotent" both become "idempot"."""
 
 
 def stems_of(text: str) -> set[str]:
-    """Return the Latin words of a text without their endings. They stay whole, so "CAP" does not find "capacity"."""
+    """Return the stems of the English words in a text, which are the words without their suffixes.
+
+    A search compares whole stems, so "CAP" does not find "capacity".
+    """
     stems = (ENDING.sub("", word) for word in re.findall(r"[a-z0-9]+", text.casefold()))
-    return {re.sub(r"([a-z])\1$", r"\1", stem) for stem in stems}  # "dropped" has doubled its last letter.
+    return {re.sub(r"([a-z])\1$", r"\1", stem) for stem in stems}  # "dropped" gives "dropp", and then "drop".
 
 
 def stems_that_find(name: str, description: str) -> set[str]:
-    """Return the stems of a name, of its description, and of the everyday words for each part of `folder/stem`."""
+    """Return the stems by which a search finds an entry: from its name, its description and the name's synonyms."""
     return stems_of(" ".join([name, description, *(SYNONYMS.get(part, "") for part in name.split("/"))]))
 
 

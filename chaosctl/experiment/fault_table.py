@@ -82,7 +82,7 @@ EACH: Final = "each"
 
 
 class FaultNeed(Enum):
-    """What a fault may need from the subject. Each `Scope` says which of these its subject lacks."""
+    """What a fault may need from the system under test. In validation, a `Scope` says which needs are not met."""
 
     PATTERN = auto()
     """Nodes that obey chaosctl's control messages, and so make their own clock wrong or their own disk full."""
@@ -123,7 +123,7 @@ class Contradiction(NamedTuple):
     """A key that would be ignored, because it lacks another key or conflicts with one."""
 
     key: str
-    """The empty string stands for the whole table."""
+    """The name of the key, or "" if the problem concerns the whole table."""
     problem: str
 
 
@@ -169,25 +169,28 @@ class FaultTable(TableModel):
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them. With `every`, `each`
     takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
-    """Fits a step of a `stepwise` run to the system, as in the default plan. The step waits for a single leader, a
-    fault of 2.5 s or more outlasts an election, and a missed takeover is tried once more after a rest. Such a fault
-    goes on while a healthy majority has no leader or serves nothing. A step is skipped if its links were idle even in a
-    takeover. If it stops a majority of the nodes, its downtime is reported apart."""
+    """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when exactly one node
+    leads. A fault of 2.5 s or more is lengthened to outlast an election, and goes on while a healthy majority has no
+    leader or serves nothing. If no node takes over, the step is tried once more after a rest. The step is skipped if
+    its links were idle even in a takeover. If it stops a majority of the nodes, its downtime is reported apart."""
 
     @property
     def file_point(self) -> str:
-        """The point in its `when`, without a node and a number, if that is a step in the files of a real program."""
+        """The file call of a real program that `when.point` names, such as "rename draft to snapshot:pre", or "".
+
+        A node and a number in the point are left out.
+        """
         if self.when is None:
             return ""
         found = re.search(FILE_POINT, self.when.point or "")
         return found[0] if found else ""
 
     def awaits_leaders(self) -> bool:
-        """Return whether its end depends on who leads."""
+        """Return whether the end of this fault depends on which nodes lead."""
         return getattr(self, "until", None) in (TAKEOVER, ONE_LEADER)
 
     def keys_of_steps(self) -> list[str]:
-        """Return those of its keys that only a `stepwise` run obeys."""
+        """Return the keys that this fault sets, and that have an effect only in a `stepwise` run."""
         keys = []
         if self.awaits_leaders():
             keys.append("until")
@@ -196,11 +199,14 @@ class FaultTable(TableModel):
         return keys
 
     def is_failover(self) -> bool:
-        """Return whether it lasts until another node takes over. The runner then decides when it ends."""
+        """Return whether this fault lasts until another node takes over. The runner then decides when it ends."""
         return False
 
     def written_out(self, node_count: int) -> Self:
-        """Return it without its short forms. One that is not valid stays, for `contradictions` to report."""
+        """Return this fault with its short forms expanded. For example, `target = "each"` gets its `count`.
+
+        An invalid short form is left as it is, so that `contradictions` can report it.
+        """
         if self.target == EACH and self.every and not self.count:
             return self.model_copy(update={"count": node_count})
         return self
@@ -215,23 +221,26 @@ class FaultTable(TableModel):
             yield Contradiction("until", "needs a `duration` to begin with, and does not go with `when`.")
 
     def requirements(self) -> Iterator[Requirement]:
-        """Yield what it needs from the subject. Validation reports the first one that is not met."""
+        """Yield what this fault needs from the subject. Validation reports the first requirement that is not met."""
         yield Requirement("kind", FaultNeed.OWN_PROCESSES)
 
     @classmethod
     def why_not_on_this_machine(cls) -> str:
-        """Return why it cannot run here, or "". Searches and stepwise runs then list it as not tried."""
+        """Return why this kind of fault cannot run on this machine, or "" if it can.
+
+        Searches and stepwise runs list a fault that cannot run as not tried.
+        """
         return ""
 
     def check_names(self, scope: Any, path: KeyPath) -> None:
-        """Report to a `Scope` the nodes, messages and other names in its own keys that the subject does not have."""
+        """Check the names in the keys of this kind, such as nodes and messages, and report unknown ones to `scope`."""
 
     def target_kinds(self) -> tuple[str, ...]:
         """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""
         return ("node",)
 
     def selects_only_its_trigger(self) -> bool:
-        """Return whether, in an application, it affects only the message in `when`, and ends with that."""
+        """Return whether, in an application, this fault affects only the message in `when`, and then ends."""
         return False
 
     def has_sides(self) -> bool:
@@ -239,7 +248,7 @@ class FaultTable(TableModel):
         return False
 
     def extra_requests(self) -> int:
-        """Return how many requests each node must get while it is active, so that it can do all its work."""
+        """Return how many requests each node must get during this fault, so that the fault can do all its work."""
         return 0
 
     def ends_after(self) -> Range | None:

@@ -1,6 +1,7 @@
-"""The tables and keys that only the file of a pattern has.
+"""The tables and keys that only the experiment file of a pattern has.
 
-Its nodes are written against chaosctl's own library, so chaosctl can model their disks and processors, and verify them.
+The nodes of a pattern are written against chaosctl's own library. So chaosctl can model their disks (`[disk]`) and
+their processors (`[cpu]`), and can model-check them (`[verify]`).
 """
 
 from typing import Any, Literal

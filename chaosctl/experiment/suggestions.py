@@ -10,10 +10,10 @@ MIN_SIMILARITY = 0.65
 """The lowest difflib ratio at which `similar_name` suggests a name."""
 
 MIN_SUBSTRING_CHARS = 3
-"""A shorter word is part of a name only by chance."""
+"""The shortest word that is matched against parts of names. A shorter word would match by chance."""
 
 CHARS_PER_TYPO = 7
-"""A word of this length may have a second typo."""
+"""A word of at least this length may have two typos. A shorter word may have only one."""
 
 MAX_LISTED_NAMES = 48
 """If no name is close, a message lists the valid ones, unless there are more than this."""
@@ -87,7 +87,10 @@ SYNONYMS = {
     "verdict": "result outcome",
     "metric": "name",
 }
-"""What textbooks and other tools call our names. Such a word is an error too, since one thing has one name."""
+"""For each of our names, the words that textbooks and other tools use, separated by spaces.
+
+A synonym in a file is still an error, because each thing has only one name. But the error suggests our name.
+"""
 
 
 def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "") -> str:
@@ -116,10 +119,13 @@ def suggestion(word: str, names: Sequence[str]) -> str:
 
 
 def nearest_name(word: str, names: Iterable[str]) -> str | None:
-    """Return the name that a word in a file means, or None: its synonym, or the only one that it misspells or shortens.
+    """Return the name that a word in a file is meant to be, or None if that is not clear.
 
-    A name that is merely similar, as "txn-store" is to "cp-store", would lead to another experiment. So would one with
-    another number, such as "n1" for "n7". Case and the difference between `_` and `-` are ignored.
+    The word may be a synonym of the name. It may also be a misspelling or the beginning of the name, as long as no
+    other name fits equally well. Case and the difference between `_` and `-` are ignored.
+
+    We guess no further, because a wrong suggestion would lead the user to a different experiment. So "cp-store" does
+    not give the merely similar "txn-store", and "n7" does not give "n1".
     """
     word = _normalize(word)
     originals = {_normalize(name): name for name in names}
@@ -153,7 +159,10 @@ def _digits(word: str) -> list[str]:
 
 
 def _is_typo(word: str, name: str, typos: int) -> bool:
-    """Return whether at most so many extra, missing, wrong or swapped letters explain the difference (Damerau)."""
+    """Return whether at most `typos` extra, missing, wrong or swapped letters turn `name` into `word`.
+
+    The number of such typos is known as the Damerau-Levenshtein distance.
+    """
     if word == name:
         return True
     if typos == 0:

@@ -41,13 +41,15 @@ def program_text(command: Sequence[str]) -> str:
     if match := _SHELL_WITH_SCRIPT.fullmatch(" ".join(words)):
         commands = [text for text in _BETWEEN_COMMANDS.split(match["script"]) if text.strip()]
         if commands:
-            words = commands[-1].split()  # Those before the last one only prepare it.
+            words = commands[-1].split()  # We assume that the earlier commands only prepare the last one.
     without_environment = [word for word in words if posixpath.basename(word) != "env" and "=" not in word]
     words = without_environment or words
 
     program, *arguments = (posixpath.basename(word.strip("\"'")) for word in words)
     shown = list(itertools.takewhile(_NAME.fullmatch, arguments))
-    if not shown:  # An interpreter has its own options before the file or module that it runs.
+    # We usually show the plain words that follow the program. If an option comes first, the program may be an
+    # interpreter, so we look behind its options for the file or module that it runs.
+    if not shown:
         for previous, word in itertools.pairwise(["", *arguments]):
             if previous == "-m" or _FILE_NAME.fullmatch(word):
                 return f"{program} {word}"

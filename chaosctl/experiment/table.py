@@ -36,13 +36,13 @@ class TableWithOptions(TableModel):
     _duration_names: frozenset[str] = PrivateAttr(frozenset())
 
     def with_options(self, options: dict[str, Any], duration_names: frozenset[str]) -> Self:
-        """Return a copy with these options. `written_options` gives a unit to those in `duration_names`."""
+        """Return a copy with these options. `duration_names` says which of them are durations in seconds."""
         table = self.model_copy(update={"options": options})
         table._duration_names = duration_names
         return table
 
     def written_options(self) -> dict[str, Any]:
-        """Return the options as a file writes them."""
+        """Return the options as a file writes them, so a duration of 0.05 becomes "50ms"."""
         durations = {name: _with_unit(value) for name, value in self.options.items() if name in self._duration_names}
         return self.options | durations
 

@@ -3,14 +3,15 @@
 A link leads in one direction, from one node or client to another. Both the network of a run (faults/network/link.py)
 and the default timeouts (timeouts.py) ask this module, so the timeouts follow the links that the messages really take.
 
-Regions are no second mechanism. `round_trips = { us.eu = "80ms" }` becomes two link rules, before those of the file:
+Regions are built on link rules. `round_trips = { us.eu = "80ms" }` becomes two rules, before the rules of the file:
 
     { from = "us", to = "eu", latency = "40ms" }
     { from = "eu", to = "us", latency = "40ms" }
 
 With `jitter = "5ms"`, the latency of these rules is uniform between 35 ms and 45 ms.
 
-A client is where its *home* is. That is a serving node, or else the name of a region that has no serving node.
+Each client has a *home*, which tells where it is. The home is usually a serving node, which is a node that takes
+requests. If the client's region has no serving node, its home is the name of that region.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -35,7 +36,7 @@ class RoundTrip(NamedTuple):
 
     seconds: float
     place: str = ""
-    """Where it takes so long, such as "between n1 and n3". Empty if no link rule is the cause."""
+    """The link that has this round trip, such as "between n1 and n3". It is empty for the network's usual latency."""
 
 
 class Topology:
@@ -52,13 +53,16 @@ class Topology:
     # Regions.
 
     def region_of(self, home: str) -> str:
-        """Return the region of a node or of a client's home; "" without regions. Anything else is in the first one."""
+        """Return the region of a node or of a client's home, or "" if there are no regions.
+
+        Any other name counts as part of the first region.
+        """
         return self._region_by_home.get(home) or next(iter(self.regions), "")
 
     def client_homes(self, serving_nodes: Sequence[str], client_regions: Sequence[str]) -> tuple[str, ...]:
         """Return the homes over which clients are spread in turn. A home appears as often as its share requires.
 
-        If us has n1 and n2, and eu has no node, these two regions give n1, eu, n2, eu.
+        If the region "us" has the nodes n1 and n2, and "eu" has no node, the homes are n1, eu, n2, eu.
         """
         if not client_regions:
             return tuple(serving_nodes)
@@ -66,7 +70,9 @@ class Topology:
         for region in client_regions:
             own_nodes = [node for node in serving_nodes if self.region_of(node) == region]
             homes_by_region.append(own_nodes or [region])
-        turn_count = min(lcm(*map(len, homes_by_region)), MAX_NODES)  # Beyond that, only the regions are exactly equal.
+        # After `lcm` turns, all nodes of a region have appeared equally often. If we cap that number, the regions still
+        # get exactly their shares, but the nodes within a region may not.
+        turn_count = min(lcm(*map(len, homes_by_region)), MAX_NODES)
         return tuple(homes[turn % len(homes)] for turn in range(turn_count) for homes in homes_by_region)
 
     def nearest_first(self, home: str, nodes: Sequence[str]) -> tuple[str, ...]:
@@ -79,7 +85,10 @@ class Topology:
     # Links.
 
     def end(self, name: str, home: str | None = None) -> End:
-        """Return a node, or a client with its home, as the end of a link. "clients" is one that no rule names."""
+        """Return a node, or a client with its home, as the end of a link.
+
+        The name "clients" stands for any client that no rule names individually.
+        """
         region = self.region_of(home or name)
         if means_clients(name):
             groups = ["clients"]
@@ -93,7 +102,9 @@ class Topology:
         return [rule for rule in for_type if _selects(rule.sources, source) and _selects(rule.dests, dest)]
 
     def round_trips(self, pairs: Iterable[tuple[End, End]], *, by_type: bool = False) -> list[RoundTrip]:
-        """Return the round trip between each pair of ends, or only that of `network.latency` if none can differ.
+        """Return the round trip between each pair of ends.
+
+        If no rule sets a latency, all pairs are alike, and the list has only the round trip of `network.latency`.
 
         Rules for single types of messages count only with `by_type`. Each direction then takes its slowest type.
         """

@@ -51,7 +51,7 @@ class Command(Fault):
             scope.diagnostics.add((*path, "target"), problem, at_key=True)
 
     def target_kinds(self) -> tuple[str, ...]:
-        """Return no kinds of target if the command chooses its own."""
+        """Allow nodes as targets. Without a `target`, the user's program decides by itself what it disturbs."""
         return () if self.target is None else ("node",)
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:

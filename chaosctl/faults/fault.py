@@ -38,14 +38,17 @@ class Fault(FaultTable):
     """
 
     stops_node_as: ClassVar[Literal["", "down", "paused"]] = ""
-    """The state of its targets while it is active, if they do nothing at all then."""
+    """The state of the targets while the fault is active, if it stops them completely. Otherwise ""."""
     hinders_node: ClassVar[bool] = False
-    """Whether it hinders its targets themselves, and not their network. They then need not answer requests."""
+    """Whether the fault hinders the target nodes themselves, and not their network. They then need not answer."""
     silences_node: ClassVar[bool] = False
     """Whether it can keep a node from reaching the others, so that they would replace a leader."""
     may_meet_no_traffic: ClassVar[bool] = False
-    """Whether default plans put it on links before they know which ones are used. If a link is not, the report lists
-    the fault as not tried. Any other fault without an effect makes the verdict `unknown`."""
+    """Whether the fault is excused if no message passes its links.
+
+    A fault without an effect usually makes the verdict `unknown`. But default plans put some kinds of fault on links
+    before they know which links are used. The report then lists such a fault as not tried.
+    """
 
     noun: ClassVar[str] = ""
     """What a sentence calls it, as in "the delay ends". Default: its kind, followed by "fault"."""
@@ -53,6 +56,7 @@ class Fault(FaultTable):
     is_told_as_event: ClassVar[bool] = False
     """Whether its sentence tells of one moment, as "n2 crashes" does, and not of a state that lasts."""
     lifeline_notes: ClassVar[LifelineNotes | None] = None
+    """What a sequence diagram notes on a target's vertical line when the fault starts and ends."""
 
     # What it does.
 
@@ -79,7 +83,7 @@ class Fault(FaultTable):
         """End the fault."""
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        """Return a copy that leaves nothing to chance: it has the nodes and the length that one occurrence had."""
+        """Return a copy that repeats one occurrence exactly, with its nodes and its length. Shrinking uses this."""
         target = chosen_nodes(self.target, hit.targets, regions)
         return self.model_copy(update={"target": target, "duration": length if self.duration else None})
 
@@ -93,7 +97,7 @@ class Fault(FaultTable):
         return ""
 
     def noun_phrase(self, name: str | None = None) -> str:
-        """Return how a sentence refers to it, given its name in the run: "the delay" or 'delay "slow-disk"'."""
+        """Return how a sentence refers to the fault, given its name in the run: "the delay" or 'delay "slow-disk"'."""
         noun = self.noun or f"{self.kind} fault"
         return f"the {noun}" if name in (None, self.kind) else f'{noun} "{name}"'
 
@@ -110,7 +114,7 @@ class Fault(FaultTable):
         return False
 
     def single_messages(self) -> Match | None:
-        """Return the table by which it counts the messages to hit, if it has one."""
+        """Return the fault's `match` table, which selects single messages, or None if it has none."""
         return None
 
     def message_limit(self) -> int | None:
@@ -119,15 +123,15 @@ class Fault(FaultTable):
         return match.count if match else None
 
     def advice_for_effect(self) -> str:
-        """Return how to let it affect something next time, in a sentence without a full stop, or "" if unsure."""
+        """Return advice for the user if the fault has affected nothing: a sentence without a full stop, or ""."""
         return ""
 
 
 def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[str]) -> Target | None:
-    """Return the `nodes` that an occurrence has chosen, in place of what the file has `written`.
+    """Return the target with which to repeat an occurrence: usually the `nodes` that it has chosen.
 
-    "leader" and "all" stay, because they still fit when earlier faults are gone. A region stays too, because it means
-    more than its nodes.
+    Some targets stay as the file has `written` them. "leader" and "all" stay, because they still fit after shrinking
+    has removed earlier faults. A region stays, because it stands for its clients as well as its nodes.
     """
     if not nodes or written in (None, "leader", "all"):
         return written
@@ -135,7 +139,10 @@ def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[s
 
 
 def takeover_contradictions(fault: Fault, *, silences_target: bool = True) -> Iterator[Contradiction]:
-    """Yield what keeps a fault with `until = "takeover"` from hitting the leader until another node leads."""
+    """Yield the keys that conflict with `until = "takeover"`.
+
+    Such a fault lasts until another node leads. So it must silence the leader, and it cannot have a trigger.
+    """
     if not fault.is_failover():
         return
     if fault.target != "leader" or not silences_target:

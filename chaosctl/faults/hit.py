@@ -14,20 +14,20 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     targets: list[str] = []
     """The nodes, servers or Maelstrom services that the fault's target stands for this time."""
     regions: list[str] = []
-    """The regions that its target names. They mean more than their nodes, because clients are there too."""
+    """The regions that the fault's target names. A region stands for its clients as well as its nodes."""
     sources: list[str] = []
-    """What its `from` stands for."""
+    """The senders that the fault's `from` stands for."""
     dests: list[str] = []
-    """What its `to` stands for."""
+    """The receivers that the fault's `to` stands for."""
     groups: list[list[str]] = []
     """The sides of a partition, if they do not overlap."""
     cuts: list[Annotated[list[str], msgspec.Meta(min_length=2, max_length=2)]] = []
     """The links that a partition blocks, as [sender, receiver]."""
     label: str = ""
-    """If it hits only the message that fired its trigger: the label of that, such as "COMMIT (INSERT orders)"."""
+    """The label of the message that fired the trigger, such as "COMMIT", if the fault hits only that message."""
     point: str = ""
-    """If a node starts the fault by itself: where, such as "n1/voter.vote:pre#2"."""
+    """The point at which a node starts the fault by itself, such as "n1/voter.vote:pre#2", or ""."""
     is_upgrade: bool = False
-    """Whether it is an operator's action that stops its targets, and starts them with another command."""
+    """Whether the fault is an operator's action that stops its targets, and starts them with another command."""
     fired_by: str | None = None
     """The node or client that fired the trigger, if any."""

@@ -44,9 +44,13 @@ from chaosctl.support.text import space_units
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_BURST_NS = 10 * NS_PER_S
-"""A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
+"""The longest time that a burst of resets (`Reset.burst`) lasts, even if it has resets left.
+
+A program whose connection pool is empty sends no more messages, so the burst might otherwise never end.
+"""
 
 _LinkFilter = Callable[[str, str], bool]
+"""Takes a sender and a receiver, and returns whether a fault applies to their link."""
 
 
 class LinkFault(Fault):
@@ -90,15 +94,15 @@ class LinkFault(Fault):
 
     @property
     def selects_messages(self) -> bool:
-        """Whether it selects among the messages on its links."""
+        """Whether the fault affects only certain messages on its links, and not all of them."""
         return self.message is not None or self.match is not None
 
     @property
     def affects_clients(self) -> bool:
-        """Whether it applies to the requests of a service's clients, and not to the traffic between the nodes.
+        """Whether the fault applies to the requests of a service's clients, and not to the traffic between nodes.
 
-        It does if it names only clients at one end. It also does if it selects messages, because chaosctl sees no
-        single messages between the nodes.
+        That is so if `from` or `to` names only clients. It is also so if the fault selects certain messages, because
+        chaosctl sees no single messages between the nodes.
         """
         if self.selects_messages:
             return True
@@ -256,7 +260,7 @@ class LinkFault(Fault):
         return f"{self.share() * 100:g} % of the {messages}" if self.share() < 1 else messages
 
     def _select_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
-        """Apply the fault to a single message. The occurrence ends at once, or for a delay when that is over."""
+        """Apply the fault to a single message. The occurrence lasts as long as its delay, or else ends at once."""
         occurrence.targets = sort_nodes((message.source, message.dest), control)
         occurrence.sources = [message.source]
         occurrence.dests = [message.dest]
@@ -271,7 +275,8 @@ class LinkFault(Fault):
             effect.delay = ConstantSampler(delay_s)
             occurrence.length_ns = to_ns(delay_s)
 
-    # Each of these stores the targets in `occurrence`, and returns a filter for their links, or None without any.
+    # Each of the next three methods stores the targets in `occurrence`, and returns a filter for their links. None
+    # means that there is no target.
 
     def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
         occurrence.targets = resolve_target(target, control)
@@ -347,7 +352,7 @@ class Delay(LinkFault):
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
-        if self.jitter is not None:  # A valid one is written out by now.
+        if self.jitter is not None:  # `written_out` has already replaced a valid `jitter` by a `latency`.
             yield Contradiction("jitter", "needs a fixed `amount` that is at least as long, and no `latency`.")
         if self.amount is not None and self.latency is not None:
             yield Contradiction("", "a delay has an `amount` or a `latency`, not both.")
@@ -362,7 +367,10 @@ class Delay(LinkFault):
     @field_validator("latency", mode="before")
     @classmethod
     def _read_distribution(cls, latency: Any) -> Any:
-        """Select the subclass in a recorded fault. In a file, the loader has done so, with better errors."""
+        """Build the right subclass of `Latency` when a fault is read from a recording.
+
+        For an experiment file, the loader has already done that, with better error messages.
+        """
         if isinstance(latency, dict) and (model := DISTRIBUTIONS.get(str(latency.get("distribution")))):
             return model.model_validate(latency)
         return latency
@@ -497,7 +505,7 @@ class Reset(LinkFault):
         return why_no_target
 
     def impose(self, effect: Effect) -> None:
-        """Affect the TCP traffic between nodes, or else the labelled messages in it."""
+        """Reset at labelled messages if the effect selects by label, and otherwise at any TCP data."""
         effect.reset = self.probability
         if self.burst is not None:
             _widen_to_burst(effect, self.burst)
@@ -610,7 +618,7 @@ def _name_in_match(name: str | None, names: Names) -> str:
 
 
 def _widen_to_burst(effect: Effect, resets: int) -> None:
-    """Make an effect hit this many labelled messages."""
+    """Turn an effect into a burst, which resets the connection at each of the next `resets` labelled messages."""
     if effect.selects_by_label:
         effect.message_id = None  # Not only the message that fired the trigger, but all that are like it.
     else:  # The fault names no label. So any message of a client's request counts, and each link has its own burst.
@@ -631,6 +639,6 @@ def _counts_per_link(match: Match, control: Control) -> bool:
 
 
 def _names_of(ends: frozenset[str], control: Control) -> list[str]:
-    """Return the ends for faults.jsonl. A region is listed without its nodes."""
+    """Return the senders or receivers as faults.jsonl lists them. A region is listed without its nodes."""
     in_regions = {node for end in ends for node in control.regions.get(end, ())}
     return sorted(ends - in_regions)

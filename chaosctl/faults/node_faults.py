@@ -1,11 +1,13 @@
 """Faults of nodes and backends: crash, pause, stall, clock, disk, disconnect and operator.
 
-A target may be a node or a backend, such as `n2-db`. `Fault` explains `choose_target`, `apply` and `undo`.
+A target may be a node or a *backend*, which is a real server below a pattern, such as the database `n2-db`.
+`Fault` explains `choose_target`, `apply` and `undo`.
 
 chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
 message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
 For any other system, validation rejects such a fault, because its `requirements` have `FaultNeed.PATTERN`.
-A service can have disk faults, a step of its clock and an operator too, because its adapter does those.
+The exceptions are disk faults, a jump of the clock and an operator's actions. These also work for a service, because
+the adapter that runs beside the real program carries them out.
 
 Faults act through `Nodes`, which combines those that overlap on one node.
 """
@@ -106,8 +108,9 @@ class Crash(NodeFault):
     kill_after: Duration = Field(10.0, gt=0)
     """With `TERM`: how long the service may take to exit before chaosctl kills it."""
     sole_copy: bool = False
-    """At a point of a service: keeps the other replicas from repairing what this node loses. A minority is down while
-    clients write. After the crash it returns, and the rest is down until clients have read. This needs `stepwise`."""
+    """For a crash at a point of a service: keeps the other replicas from repairing what this node loses. A minority
+    of the replicas is down while clients write, and so misses those writes. After the crash, that minority returns,
+    and the remaining replicas are down until clients have read. This needs `stepwise`."""
 
     @field_validator("disk", mode="before")
     @classmethod
@@ -125,7 +128,7 @@ class Crash(NodeFault):
 
     @property
     def damage(self) -> Damage | None:
-        """What it does to one file, if anything."""
+        """How the crash damages one file of a service, or None if it does not."""
         return cast("Damage", self.disk) if self.disk in get_args(Damage) else None
 
     def is_failover(self) -> bool:
@@ -303,7 +306,10 @@ class Stall(NodeFault):
             yield Contradiction("", 'a stall needs `when = { point = "..." }` and a `duration`.')
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Only record the nodes: each has already stalled by itself, if it was told of the point in advance."""
+        """Record the affected nodes. There is nothing else to do, because a node stalls by itself at the point.
+
+        It can do so only if it was told of the point in advance, in which case `occurrence.point` is set.
+        """
         if occurrence.point:
             occurrence.affected.update(set(occurrence.targets) & set(nodes.control.live()))
 

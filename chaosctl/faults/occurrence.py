@@ -16,21 +16,21 @@ UNNUMBERED = -1
 
 
 class Occurrence(Hit, kw_only=True, eq=False):
-    """What a fault has hit, and what it has affected."""
+    """The targets that a fault has chosen this time, which are its `Hit`, and what it has really done to them."""
 
     # Set by the schedule.
 
     message: LabelledMessage | None = None
     """The message between a user's services that fired the trigger. The fault can still delay or drop it."""
     number: int = UNNUMBERED
-    """Identifies it in faults.jsonl. The schedule numbers occurrences from 0, when it first logs them."""
+    """The number of the occurrence in faults.jsonl. The schedule counts from 0, as it first logs each occurrence."""
 
     # Set by `Fault.choose_target`.
 
     wanted_label: str | None = None
     """The label of the messages that it selects between a user's services, such as "COMMIT (INSERT orders)"."""
     length_ns: int | None = None
-    """Set if it ends by itself after this time."""
+    """The time after which the occurrence ends by itself, if it has a length of its own."""
     effect: Effect | None = None
     """What it does to messages, if anything."""
 
@@ -39,7 +39,7 @@ class Occurrence(Hit, kw_only=True, eq=False):
     affected: set[str] = msgspec.field(default_factory=set)
     """Nodes whose state it changed. A crash of a node that is already down changes nothing."""
     acting: set[str] = msgspec.field(default_factory=set)
-    """Nodes at which its action is still under way. It ends with the last of them."""
+    """The nodes at which an operator's action is still under way. The occurrence ends when none is left."""
     on_action_end: Callable[[], object] = lambda: None
     """Set by the schedule. The fault calls it when it has taken a node out of `acting`."""
     has_ended: bool = False

@@ -100,7 +100,7 @@ class Partition(Fault):
     """With `one-way`: the receivers that miss the messages. With `link`: the other end."""
     follower: int | None = Field(None, ge=1)
     """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
-    nodes. If an earlier step has cut that link, it is the next one. Default: any."""
+    nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
     until: Literal["takeover", "one-leader"] | None = None
     """`takeover` isolates the leader until another node leads and the old leader has stepped down. If that took 5 s,
     the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
@@ -143,7 +143,7 @@ class Partition(Fault):
         yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
-        # A client is always on the side of its node, so it is no end of a partition.
+        # A client is always on the side of its node, so `from` and `to` cannot name clients.
         check_end(scope, self.source, (*path, "from"), may_be_clients=False)
         check_end(scope, self.dest, (*path, "to"), may_be_clients=False)
         if self.groups:
@@ -236,7 +236,10 @@ class Partition(Fault):
         return _Layout(list(cuts), targets=sort_nodes(left + right, control), ends=(left, right))
 
     def _resolve_ends(self, control: Control, default: str) -> tuple[list[str], list[str]]:
-        """Return the nodes of `from` and of `to`. A key that is left out means `default`, and chooses last."""
+        """Return the nodes and the client regions of `from` and of `to`.
+
+        A key that is left out means `default`. It is resolved last, so that it avoids the nodes of the other key.
+        """
         if self.source is None:
             receivers, senders = resolve_both_ends(self.dest or default, default, control)
         else:
@@ -268,7 +271,10 @@ class Partition(Fault):
 
 
 def _client_regions_at(end: Target, other_end: Target, control: Control) -> list[str]:
-    """Return the `client_regions` at one end of a partition: those that it names, and with "rest" or "all" others."""
+    """Return the client regions at one end of a partition. A client region has clients, but no serving node.
+
+    An end has the regions that it names. With "rest" or "all", it also has those that the other end does not name.
+    """
     entries, other_entries = target_entries(end), target_entries(other_end)
     if "rest" in entries or "all" in entries:
         return [region for region in control.client_regions if region in entries or region not in other_entries]
@@ -290,7 +296,7 @@ def _check_groups(scope: Scope, groups: list[list[TargetEntry]], path: KeyPath) 
         for word, word_path in words_with_paths(group, (*path, group_index)):
             scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
         for word_index, entry in enumerate(group):
-            if isinstance(entry, RandomOf):  # Each one picks another node, so it may appear anywhere.
+            if isinstance(entry, RandomOf):  # Each random entry picks another node, so it may be repeated.
                 continue
             if entry not in first_group_of:
                 first_group_of[entry] = group_index
@@ -411,7 +417,7 @@ def _cut_off_from_maelstrom_services(layout: _Layout) -> frozenset[str]:
     names_a_service = any(end in MAELSTROM_SERVICES for cut in layout.cuts for end in cut)
     if not layout.sides or names_a_service:
         return frozenset()
-    largest = max(reversed(layout.sides), key=len)  # Of equal groups, the last one.
+    largest = max(reversed(layout.sides), key=len)  # In a tie, the last group wins.
     other_sides = [side for side in layout.sides if side is not largest]
     return frozenset(chain.from_iterable(other_sides))
 
@@ -439,9 +445,11 @@ def _split_phrase(groups: Sequence[Sequence[str]], names: Names) -> str:
 def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> list[list[str]]:
     """Return groups of nodes if the blocked links are exactly those between them, or else an empty list.
 
-    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node in no group may reach all.
+    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node without any blocked link is in
+    no group.
     """
-    sides: dict[frozenset[str], list[str]] = {}  # By the nodes that they cannot reach.
+    # Nodes are on the same side if they are cut off from the same nodes.
+    sides: dict[frozenset[str], list[str]] = {}
     for node in Names(all_nodes).in_order({node for link in blocked for node in link}):
         unreachable = frozenset(dest for source, dest in blocked if source == node)
         sides.setdefault(unreachable, []).append(node)
@@ -452,7 +460,10 @@ def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> 
 
 
 def _direction_phrase(cuts: list[list[str]], names: Names) -> str:
-    """Return " from n1 to n2". An end is omitted if it has several nodes, and these are all the others."""
+    """Return a phrase such as " from n1 to n2".
+
+    If one end is a single node and the other end is all the other nodes, we name only the single node: " from n1".
+    """
     senders = names.in_order({source for source, _ in cuts})
     receivers = names.in_order({dest for _, dest in cuts})
     involves_all = set(names.all_nodes) <= {*senders, *receivers}

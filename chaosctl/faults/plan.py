@@ -42,9 +42,12 @@ class PlannedFault(msgspec.Struct, eq=False):
     """The windows that have not opened yet."""
     has_origin_passed: bool = False
     has_timer: bool = True
-    """False if it outlasts its length until the runner ends it."""
+    """Whether a timer ends the fault when its length is over. Otherwise it lasts until the runner ends it."""
     hold: Hold | None = None
-    """If set, the message that fires the trigger waits until this returns, so that other requests can overtake it."""
+    """A function that holds back the message which fires the trigger, so that other requests can overtake it.
+
+    The message goes on when the function returns.
+    """
     active_count: int = 0
     """Number of occurrences that are in effect now."""
     occurrence_count: int = 0
@@ -57,9 +60,9 @@ class FaultWindow(msgspec.Struct, frozen=True):
     """The period in which one occurrence of a fault is due."""
 
     start_ns: int
-    """Counted from the trigger if there is one, and otherwise from the fault's origin."""
+    """When the window opens, counted from the firing of the trigger, or without one from the fault's origin."""
     length_ns: int | None
-    """None: until the workload ends."""
+    """How long the window stays open. None means until the workload ends."""
     ends_after_ns: int | None
     """How long the occurrence lasts at most, such as a crash's `restart_after`.
 

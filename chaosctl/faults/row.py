@@ -32,7 +32,7 @@ class MissedStart(NamedTuple):
 
     why: str
     advice: str = ""
-    """Empty if another time or target would do."""
+    """What the user should change. It is empty if another time or target would be enough."""
 
 
 class FaultRow(Hit, kw_only=True):
@@ -43,13 +43,13 @@ class FaultRow(Hit, kw_only=True):
     """Numbers all applications of faults in the run, from 0. An applied row and its healed row share it."""
     name: str
     kind: str = ""
-    """That of `fault`, for reports and for other programs. chaosctl's own rules ask `fault`."""
+    """A copy of `fault.kind`, for reports and for other programs. chaosctl's own rules ask `fault` instead."""
     fault: Fault
     phase: FaultPhase
     touched: int = 0
     """In a healed row, the number of messages or nodes that the fault affected."""
     is_cut_short: bool = False
-    """In a healed row, whether chaosctl ended the fault only because `duration` was over. The file had no such end."""
+    """In a healed row, whether the fault would have gone on if the experiment's `duration` had not been over."""
     why: str = ""
     """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
     advice: str = ""
@@ -62,14 +62,21 @@ class FaultRow(Hit, kw_only=True):
 
     @property
     def onset_ns(self) -> int:
-        """When clients could first feel an applied fault. A real program is held at its point before it is killed."""
+        """When clients could first feel an applied fault.
+
+        That is usually the time of the row. But at a point in its file calls, a real program is held for HOLD_S before
+        it is killed, so the fault begins that much earlier.
+        """
         if self.point and self.fault.file_point:
             return self.time - to_ns(HOLD_S)
         return self.time
 
     @property
     def resume_ns(self) -> int:
-        """When an applied pause with `head_start` frees its nodes, unless it is healed first. Otherwise END_OF_TIME."""
+        """When the nodes of an applied pause with `head_start` resume, which is before the fault ends.
+
+        They resume earlier if the fault is healed first. For any other fault, this is END_OF_TIME.
+        """
         if isinstance(self.fault, Pause) and self.fault.head_start:
             return self.time + to_ns(self.fault.paused_s)
         return END_OF_TIME

@@ -6,11 +6,11 @@ and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first tak
 
     _schedule --> (_arm --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end
 
-When the workload (or *load*) ends, all faults end. Those that the file would let go on are logged as *cut short*, and
-those that never happened with the reason.
+When the workload (or *load*) ends, all faults end. A fault that would have lasted longer is logged as *cut short*.
+A fault that never happened is logged too, with the reason.
 
-A crash or stall at a point takes another path. The runner would react too late, so `_arm_to_act` tells the node in
-advance. The node acts by itself, and `saw_point` then records the occurrence.
+A crash or stall at a *point*, which is a named place in a node's code, takes another path. The runner would react too
+late, so `_arm_to_act` tells the node in advance. The node acts by itself, and `saw_point` then records the occurrence.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Schedule:
     ) -> None:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
         self.wanted_types = {name for fault in self._faults for name in fault.awaited_messages()}
-        self._wanted_events: set[str | None] = set()  # Those that a trigger has waited for.
+        self._wanted_events: set[str | None] = set()  # The events that any trigger has waited for.
         self._control = control
         self._write_row = record
         self._load_ns = load_ns
@@ -135,7 +135,8 @@ class Schedule:
             return
         self._has_load_ended = True
         for occurrence in reversed(list(self._active.values())):
-            if is_early or not occurrence.acting:  # Nothing can undo an action, so the runner waits for it.
+            # An operator's action that is under way cannot be undone, so we leave it, and the runner waits for it.
+            if is_early or not occurrence.acting:
                 self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
         for planned in self._planned:
             if planned.occurrence_count:
@@ -178,7 +179,9 @@ class Schedule:
             planned.missed_start = self._armed.pop(planned).why_not_fired()
         if any(occurrence.planned is planned for occurrence in self._left_to_nodes.values()):
             self._control.disarm()
-            planned.has_timer = True  # Nobody else would end it, if a node has just reached its point after all.
+            # A node may reach its point just before it is disarmed. The caller will not end that occurrence any more,
+            # so a timer must.
+            planned.has_timer = True
 
     def resolve(self, target: Target) -> list[str]:
         """Return the nodes that a target stands for now, so that several faults can hit the same ones."""
@@ -255,7 +258,7 @@ class Schedule:
             self._fire(planned, fired_by, message)
 
     def _fire(self, planned: PlannedFault, fired_by: str, message: LabelledMessage | None) -> None:
-        """Open the trigger's next window, unless the occurrence of the last one is active or waits for its target.
+        """Open the fault's next window, unless its previous occurrence is still active or waits for a target.
 
         With `every`, the trigger opens only the first window, and timers open the others. Without it, the trigger stays
         armed and opens one window each time that it fires, until it has used up the fault's `count`.
@@ -334,7 +337,7 @@ class Schedule:
     def _add_effect(self, effect: Effect, occurrence: ScheduledOccurrence) -> None:
         """Put an occurrence's effect on the network. If it hits only a few messages, it ends after the last one."""
 
-        def end_soon() -> None:  # Not at once: the network is still routing that last message.
+        def end_soon() -> None:  # It uses a timer, because the network is still routing that last message.
             self._control.call_at(self._control.now_ns(), partial(self._end, occurrence))
 
         effect.occurrence = occurrence.number
@@ -450,7 +453,8 @@ class Schedule:
     def _adopt_occurrence(self, occurrence: ScheduledOccurrence, node: str) -> None:
         """Log a crash or stall that a node has started by itself, and schedule its end."""
         occurrence.open_window(self._control.now_ns())
-        # `choose_target` may draw random numbers, which later faults depend on. But the target can only be this node.
+        # The target can only be this node. We still call `choose_target`, because it may draw random numbers, and the
+        # choices of later faults depend on those draws.
         occurrence.planned.fault.choose_target(occurrence, self._control)
         occurrence.targets = [node]
         self._apply(occurrence)

@@ -39,7 +39,8 @@ def resolve_target(target: Target, control: Control, taken: Collection[str] = ()
 def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) -> list[list[str]]:
     """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped.
 
-    A region whose clients have no serving node is a member too. If no group names it, it is with the remaining nodes.
+    Clients are usually on the side of their node. A *client region* has clients but no serving node, so its name is
+    put into a group like that of a node. If no group names it, `_side_of_other_clients` chooses its group.
     """
     resolved: list[list[str]] = []
     named: set[str] = set()
@@ -57,7 +58,11 @@ def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) ->
 def _side_of_other_clients(
     groups: Sequence[Sequence[TargetEntry]], resolved: list[list[str]], control: Control
 ) -> list[str]:
-    """Return the one of the `resolved` groups that gets the client regions which no group names."""
+    """Return the group in `resolved` that gets the client regions which the file puts in no group.
+
+    They join the remaining nodes: the group with "rest", or else the extra group at the end of `resolved`. If no node
+    remains and the partition names no region, they join the largest group instead.
+    """
     rest = resolved[-1]
     for group, members in zip(groups, resolved, strict=False):
         if "rest" in group:
@@ -81,10 +86,10 @@ def resolve_ends(target: Target, control: Control, taken: Collection[str] = ()) 
 
 
 def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the senders and the receivers of a fault. A node that one end chooses differs from those of the other.
+    """Return the senders and the receivers of a fault, chosen so that they do not overlap if that is possible.
 
     No fault separates a node from itself, so `from = "random", to = "leader"` would do nothing if it drew the leader.
-    The ends overlap only if they must, as with `from = "random", to = "all"`. One is empty if it has no node left.
+    Some ends must overlap, as with `from = "random", to = "all"`. An end is empty if no node is left for it.
     """
     senders = resolve_ends(source, control)
     receivers = resolve_ends(dest, control, taken=senders)
@@ -101,12 +106,15 @@ def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[f
 
 
 def named_regions(target: Target | None, control: Control) -> list[str]:
-    """Return the regions that a target means as a whole. One from which it only draws a node is not among them."""
+    """Return the regions that a target names as a whole. The region in `{ random = "eu" }` does not count."""
     return [region for region in control.regions if region in target_entries(target)]
 
 
 def is_among(name: str, ends: frozenset[str], control: Control) -> bool:
-    """Return whether a sender or receiver is one of these ends. `clients` means every client, and a region its own."""
+    """Return whether a sender or receiver is among `ends`.
+
+    A client also counts if `ends` has the word "clients", or the client's region.
+    """
     if name in ends:
         return True
     if not is_client(name):
@@ -196,23 +204,30 @@ def _means_follower(name: str, control: Control) -> bool:
 def _followers(control: Control) -> list[str]:
     """Return the running nodes that do not claim to lead. Without a leader, there are none.
 
-    If the leader shares roles with other nodes, the rarest of them decides: a standby counts, and a worker does not.
+    Only the leader's closest peers count, so a standby is a follower and a worker is not. To find those peers, we
+    take the other nodes of each of the leader's roles, of the failover group and of the voters, and choose the
+    smallest of these groups that is not empty.
     """
     leaders = set(control.leaders())
     if not leaders:
         return []
     peers = [set(hosts) - leaders for hosts in control.placement.values() if leaders.intersection(hosts)]
     peers.append(set(control.failover_group) - leaders)
-    if leaders.intersection(control.voters()):  # A spare follows nobody.
+    if leaders.intersection(control.voters()):  # This leaves out spares, which are not members yet.
         peers.append(set(control.voters()) - leaders)
     followers = min(filter(None, peers), key=len, default=set(control.nodes) - leaders)
     return [node for node in control.live() if node in followers]
 
 
 def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
-    """Choose from `candidates` at random: one node, running if possible, or a minority or majority of the voters."""
+    """Return the `candidates` that a keyword chooses.
+
+    "random" draws one node, a running one if possible, and "follower" draws one follower. "minority" and "majority"
+    draw that many voters. Only "standby" is not random.
+    """
     if keyword == STANDBY:
-        # No leader is needed, so that an operator can promote it. The last node is the one that stands by at first.
+        # Unlike a follower, a standby exists even while no node leads, so that an operator can promote it then. We take
+        # the last node of the group, because that node is the standby at the start of a run.
         waiting = set(control.live()).intersection(candidates).difference(control.leaders())
         standbys = [node for node in control.failover_group if node in waiting]
         return [standbys[-1]] if standbys else []

@@ -46,9 +46,10 @@ class Trigger:
         self._is_node = self.point.is_node if self.point else name_matcher(when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
 
-        # By link, or by the time at which a client's request was sent. The key None is the count that all share.
+        # How many matches there were. The key is a link, or the time at which a client's request was sent if each
+        # request has its own count. The key None holds the shared count.
         self._match_counts: Counter[LinkEnds | int | None] = Counter()
-        self._seen_labels = SeenLabels()  # Of all messages between `from` and `to`.
+        self._seen_labels = SeenLabels()  # The labels of all messages between `from` and `to`.
 
     def saw_message(self, source: str, dest: str, message_type: str) -> bool:
         """Count a sent message if it matches, and return whether the trigger fires."""
@@ -151,7 +152,7 @@ class TriggerPoint:
         return sort_nodes(control.placement.get(role, control.nodes), control)
 
     def arm_to_report(self, control: Control) -> None:
-        """Make the nodes report this point. They pass an unarmed one in silence."""
+        """Make the nodes report when they reach this point, which they do only for an armed point."""
         for node in self.nodes(control):
             control.arm(node, ArmedPoint(self.name, self.nth, "report"))
 
@@ -174,7 +175,8 @@ def self_acting_nodes(fault: Fault, point: TriggerPoint, control: Control) -> li
 
     # `EVERY_POINT` ("*") matches whichever points a node passes next, so almost no time goes by. A target such as
     # "leader" can therefore be resolved now.
-    # The adapter of a real program cannot report a point in time, so the same holds for its points.
+    # We also resolve it now for a point in the file calls of a real program, because the program's adapter could not
+    # report such a point in time.
     resolves_now = point.name == EVERY_POINT or (fault.file_point and point.node is None)
     if resolves_now and fault.target is not None:
         return resolve_target(fault.target, control)

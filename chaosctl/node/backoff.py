@@ -8,8 +8,8 @@ a fixed interval, the copies would keep that queue full long after the overload 
 They stop growing at some point, because the last wait of an outage delays the recovery. All but the first vary at
 random, so that messages which failed together are not repeated together. This follows gRPC's connection backoff.
 
-A heartbeat or the renewal of a lease must not back off, because its receiver takes silence for a failure. It need not
-either: there is one for each peer, however high the load is.
+A heartbeat or the renewal of a lease must not back off, because its receiver takes silence for a failure. Nor do
+such messages add to an overload, because their number depends only on the number of peers.
 """
 
 from typing import Any
@@ -22,13 +22,17 @@ JITTER = 0.2
 
 
 class Backoff:
-    """The waits between the tries of one message. The first is the role's `option`, which has the type `Retry`."""
+    """The waits between the tries of one message.
+
+    `option` names the role's option, of the type `Retry`, that gives the first wait. With `earlier_waits`, the backoff
+    starts as if that many waits had already passed.
+    """
 
     def __init__(self, role: Role[Any], option: str = "retry", earlier_waits: int = 0) -> None:
         self._role = role
         self._option = option
         self._factor: int = min(2**earlier_waits, role.max_backoff_factor)
-        self._remaining = 0.0  # Of the present wait, in seconds.
+        self._remaining = 0.0  # How many seconds of the current wait are left.
 
     def next_wait(self) -> float:
         """Return for how many seconds to wait for the answer to this try."""
@@ -42,7 +46,10 @@ class Backoff:
         await self._role.sleep(self.next_wait())
 
     async def sleep_before(self, deadline: float) -> bool:
-        """Sleep until the next try and return True, or until an earlier time on the role's clock and return False."""
+        """Sleep until the next try or until `deadline`, whichever comes first. Return whether there is time to try.
+
+        `deadline` is a time on the role's clock.
+        """
         wait = self.next_wait()
         remaining = deadline - self._role.now()
         await self._role.sleep(min(wait, remaining))
@@ -51,7 +58,8 @@ class Backoff:
     async def rpc(self, dest: str, body: Message, answer: type[MessageT]) -> MessageT:
         """Try a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.
 
-        An error may come back at once. The following try then sleeps first, or it would add to the other node's load.
+        If an error comes back before the timeout, the wait has not been used up. The next call then sleeps first,
+        because an immediate retry would add to the other node's load.
         """
         if self._remaining:
             await self._role.sleep(self._remaining)
@@ -71,11 +79,12 @@ class Backoff:
         if not self._remaining:
             self._remaining = self.next_wait()
         self._remaining -= elapsed
-        if self._remaining < elapsed / 2:  # The next look would be further from the end of the wait.
+        # We send at the call that is closest to the end of the wait, even if that is a little early.
+        if self._remaining < elapsed / 2:
             self._remaining = 0.0
         return not self._remaining
 
 
 def longest_wait_s(first_s: float) -> float:
-    """Return the longest time between two tries."""
+    """Return the longest time between two tries, for a backoff whose first wait is `first_s`."""
     return first_s * MAX_BACKOFF_FACTOR * (1 + JITTER)

@@ -3,8 +3,10 @@
 Each role gets its own `RoleCalls`. These are built on one `Incarnation`, the state that all roles of the node share
 until its next crash.
 
-A call that sends passes a point before and after, such as `voter.send.vote:pre`. `reply` also watches for a common bug,
-an answer that leaves before the disk has the request's changes.
+Before and after it sends a message, a call passes a *point*, such as `voter.send.vote:pre`. That is a named place at
+which a fault can crash or stall the node (`points.py`).
+
+`reply` also watches for a common bug: an answer that leaves before the disk has the request's changes.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from chaosctl.node.wire import tag_of
 
 
 class RoleCalls:
-    """The calls of one role; `Role` documents them, and `is_replicated` too."""
+    """The calls of one role. See `Role` for what each call does, and for the meaning of `is_replicated`."""
 
     max_backoff_factor = MAX_BACKOFF_FACTOR
 
@@ -118,7 +120,8 @@ class RoleCalls:
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         self._node.spawn(task)
 
-    def _id_for_send(self, body: Message) -> int:  # noqa: ARG002 - for the model checker, which leaves most IDs out.
+    def _id_for_send(self, body: Message) -> int:  # noqa: ARG002 - a subclass needs `body`.
+        """Return the ID for a message of `send`. The model checker overrides this method, to leave most IDs out."""
         return self._node.encoder.next_id()
 
     async def _exchange(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> Message:

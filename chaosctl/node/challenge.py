@@ -1,10 +1,15 @@
-"""What a pattern declares for `chaosctl play`: a goal that leads to its lesson, the clients' card, and remedies."""
+"""What a pattern declares for `chaosctl play`, the game in which a player injects faults by hand.
+
+A `Challenge` gives the player a goal, whose solution shows what the pattern teaches. The *clients' card* is a box on
+the game's page that compares what clients were told with the data of the nodes, in one `CardLine` per sentence. A
+`Remedy` is another design, on which the player can replay the same moves.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 TablesByName = Mapping[str, Mapping[str, Mapping[str, str]]]
-"""The tables of `Role.variables` as the page words them: by name, then by node, and then by row."""
+"""The tables in `Role.variables`, with the texts that the page shows: `tables[name][node][row]` is one value."""
 
 
 class Played(NamedTuple):
@@ -18,9 +23,13 @@ class Played(NamedTuple):
     events: Sequence[Any]
     """The rows of the event log, each with `time`, `node`, `event` and `fields`."""
     tables: TablesByName
+    """The data that the nodes have now."""
     final_tables: TablesByName
-    """What they will hold once all faults have healed. That tells lost data from data that is on its way. It is empty
-    unless the game would fail, so that a game which passes never reports lost data."""
+    """The data that the nodes will have once all faults have healed.
+
+    It tells lost data from data that is still on its way. It is filled in only if the game would fail, so that a game
+    which passes never reports lost data.
+    """
 
     def reported(self, event: str) -> list[dict[str, Any]]:
         """Return the fields of each event with this name, with its `node` and its `time`."""
@@ -39,21 +48,24 @@ class CardLine(NamedTuple):
 
 
 class Challenge(NamedTuple):
-    """One sentence that says what to achieve, one that says how, and a function whose result is true once it is met."""
+    """A task for the player.
+
+    `goal` says in one sentence what to achieve, and `hint` says how. `is_met` returns a true value once it is achieved.
+    """
 
     goal: str
     hint: str
     is_met: Callable[[Played], object]
     moves: tuple[str, ...] = ()
-    """Those that it needs, such as "split" and "send". The page shows the others on request."""
+    """The moves that the challenge needs, such as "split" and "send". The page shows other moves only on request."""
     message: str = ""
-    """The type that the moves "arm" and "drop-next" offer first."""
+    """The type of message that the page preselects for the moves "arm" and "drop-next"."""
 
 
 class Remedy(NamedTuple):
     """Another design on which to replay the same moves, or a broken variant that shows what a safeguard does."""
 
     settings: Sequence[str]
-    """Written as for `--set`."""
+    """The changes to the experiment that give the other design, each written as an argument of `--set`."""
     messages: Mapping[str, str] = {}
-    """For a move that waits for a message, the matching one of the other design."""
+    """Maps types of messages to their counterparts in the other design, for the moves that wait for a message."""

@@ -9,8 +9,8 @@ know the outcome.
 A *prepared* transaction is on disk and keeps its locks, but is not committed yet: the first phase of two-phase commit.
 Its *gid* is the global ID by which a coordinator later commits it or rolls it back.
 
-Each operation passes a point before and after its write. `LocalTransaction`, the part of a transaction that buffers
-writes, also serves the real SQL servers.
+Before and after its write, each operation passes a *point*, at which a fault can crash or stall the node (`points.py`).
+`LocalTransaction`, the part of a transaction that buffers writes, also serves the real SQL servers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from chaosctl.node.wire import encode, value_decoder
 LOCK_TIMEOUT_OPTION = "lock_timeout"
 
 DEFAULT_LOCK_TIMEOUT_S = 1.0
-"""Used if the pattern has no such option."""
+"""The lock timeout of a pattern that has no option `lock_timeout`."""
 
 Writes = dict[str, bytes | None]
 """Encoded values by key. None deletes the row."""
@@ -53,10 +53,10 @@ class EmbeddedDatabase:
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
 
-        # What transactions read. They cannot read the store, because it also has rows that are not synced yet.
+        # The committed rows. Transactions read these and not the store, which also has rows that are not synced yet.
         self.rows = Tables(self._stored_under(self._row_prefix), incarnation)
         self._prepared = self._recover_prepared()
-        self._unsynced_gids: set[str] = set()  # Their prepare is written, but not on disk yet.
+        self._unsynced_gids: set[str] = set()  # The transactions whose prepare is written, but not yet synced.
         self._last_prepare_number = max((prepared.number for prepared in self._prepared.values()), default=0)
 
     async def open(self) -> None:
@@ -94,7 +94,7 @@ class EmbeddedDatabase:
 
         self._last_prepare_number += 1
         prepared = PreparedTransaction.from_transaction(transaction, number=self._last_prepare_number)
-        transaction.end_keeping_locks()  # They now belong to `prepared`, and outlast the `async with` block.
+        transaction.end_keeping_locks()  # The locks now belong to `prepared`, and outlast the `async with` block.
 
         self._unsynced_gids.add(gid)
         if then is not None:
@@ -310,7 +310,7 @@ class SupportsPrepare(Protocol):
 
 
 class PreparedTransaction(msgspec.Struct):
-    """The stored form of a prepared transaction. `number` preserves their order across restarts."""
+    """The stored form of a prepared transaction. `number` keeps such transactions in order across restarts."""
 
     number: int
     locked: list[str]

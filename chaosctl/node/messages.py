@@ -68,9 +68,9 @@ class TimerSetting(msgspec.Struct, frozen=True):
     """
 
     option: str
-    """Empty if the pattern has only given a number."""
+    """The name of the option, or "" if the pattern has given a plain number."""
     seconds: float
-    """It may differ from the value of the option, for example if a node waits twice as long."""
+    """The length of the wait. It may differ from the option's value, for example if a node waits twice as long."""
 
 
 class Error(Message):
@@ -82,7 +82,8 @@ class Error(Message):
     timer: TimerSetting | None = None
 
 
-# Control messages, by which the runner injects faults and ends them.
+# Control messages, by which the runner injects faults and ends them. Some go to an *adapter*, which runs beside a real
+# program and looks like a node to the runner.
 
 
 class Operator(Message):
@@ -200,8 +201,8 @@ def error_name(code: int) -> str:
 class RpcError(Exception):
     """A request failed or timed out.
 
-    `Role.rpc` raises it in the caller. A handler can raise it to send an error reply. `timer` is the one whose
-    expiry caused the error, on whichever node. A handler that replaces the error with its own should pass that on.
+    `Role.rpc` raises it in the caller. A handler can raise it to send an error reply. If a timer on any node has
+    caused the error, `timer` names it. A handler that replaces the error with its own should pass `timer` on.
     """
 
     def __init__(

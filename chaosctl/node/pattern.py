@@ -6,8 +6,8 @@ A pattern's options are a subclass of `Options`. Their annotated types, such as 
 means. For example, an experiment may configure a slow network. chaosctl then raises the default of each `Timeout`,
 `Interval` and `Pause`, so that the pattern still works without faults (experiment/timeouts.py).
 
-A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it. And
-it may declare backends, which then store the data of a role.
+A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find such
+bugs. And a pattern may support *backends*: real servers, such as PostgreSQL, that store the data of a role.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -31,13 +31,19 @@ Timeout = Annotated[float, msgspec.Meta(gt=0, title="timeout", extra={"unit": "s
 """How long a node waits for another one. It must be longer than a round trip."""
 
 Retry = Annotated[float, msgspec.Meta(gt=0, title="retry", extra={"unit": "seconds"})]
-"""A Timeout after which a node sends a message again. It is the first wait of a `Backoff`, whose later ones grow."""
+"""A Timeout after which a node sends a message again. It is the first wait of a `Backoff`; later waits are longer."""
 
 RequestTimeout = Annotated[float, msgspec.Meta(gt=0, title="request timeout", extra={"unit": "seconds"})]
-"""Time until a node gives up a client's request. Its default is for clients that wait 1 s, and follows theirs."""
+"""Time until a node gives up a client's request.
+
+Choose the default for clients that wait 1 s. If clients have another timeout, chaosctl scales the default with it.
+"""
 
 REQUEST_TIMEOUT_S = 0.9
-"""A node that gave up much earlier than its client would fail requests that could still succeed."""
+"""The usual default of a `RequestTimeout`, just below the 1 s for which clients wait.
+
+A node that gave up much earlier than its client would fail requests that could still succeed.
+"""
 
 Interval = Annotated[float, msgspec.Meta(gt=0, title="interval", extra={"unit": "seconds"})]
 """Time until a node does something again, such as a heartbeat. Unlike a timeout, it may be below a round trip."""
@@ -52,7 +58,10 @@ Placement = dict[str, list[str]]
 """Role name to the nodes that host it, in the order of the node list."""
 
 Invariant = Callable[[Mapping[str, Any]], bool]
-"""Gets the `Role.variables` of each node that shows any, as `nodes["n1"].term`, and returns whether a rule holds."""
+"""A function that returns whether a rule holds for the present state of the nodes.
+
+Its argument has the `Role.variables` of each node that has variables, and is read as in `nodes["n1"].term`.
+"""
 
 Backend = Literal["embedded", "postgresql", "mariadb"]
 """The kind of a node's database: embedded in its store, or a server that the run starts."""
@@ -93,7 +102,11 @@ STANDBY_WORDS = {"primary": "leader", "backup": "standby"}
 
 
 class Mode(NamedTuple):
-    """A value of one option that another option needs. Without `value`, anything but 0 will do."""
+    """A condition under which an option has an effect: another `option` must have this `value`.
+
+    For example, `only_in = {"lag": Mode("mode", "asynchronous")}` says that `lag` matters only in asynchronous mode.
+    Without a `value`, the other option must merely be switched on, that is, not be 0.
+    """
 
     option: str
     value: str | bool | None = None
@@ -113,7 +126,11 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     """Whether an experiment may choose `quorums` that do not overlap, to see what that costs."""
 
     reply_timeouts: ClassVar[tuple[str, ...]] = ()
-    """The timeouts that start when the node sends a request. Any other is assumed to wait for a periodic message."""
+    """The names of the timeouts that start when the node sends a request.
+
+    chaosctl assumes that every other timeout waits for a periodic message, such as a heartbeat. Such a timeout
+    tolerates a shorter stall, because the last heartbeat may already be old when the stall begins.
+    """
 
     @classmethod
     def idle_names(cls, given: Mapping[str, Any]) -> list[str]:
@@ -133,11 +150,14 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         return 0.0
 
     def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 - for subclasses.
-        """Return a sentence if no node can replace a failed leader by itself, with these options and roles."""
+        """Return why no node can replace a failed leader by itself in this configuration, or "" if a node can."""
         return ""
 
     def extra_recovery_s(self) -> float:
-        """Return for how many seconds the options that are no durations, such as `tries`, may prolong a recovery."""
+        """Return by how many seconds options such as `tries` may prolong a recovery.
+
+        Leave out the options that are durations, because chaosctl allows for them by itself.
+        """
         return 0.0
 
 
@@ -168,7 +188,7 @@ class Pattern:
     colocated_with: Mapping[str, str] = field(default_factory=dict)
     """Maps a role to another role that must run on the same node."""
     roles_on_every_node: tuple[str, ...] = ()
-    """Roles that must be on every node. The only role of a pattern must be, too."""
+    """Roles that must run on every node. If a pattern has only one role, this holds without listing the role here."""
     serving_role: str | None = None
     """The role that clients talk to; None: they talk to every node."""
     database_role: str | None = None
@@ -185,19 +205,22 @@ class Pattern:
     failover_group: Callable[[Mapping[str, Sequence[str]]], Sequence[str]] | None = None
     """Computes the leader and its standbys from the placement. Required for faults that target `standby`."""
     target_words: Mapping[str, str] = field(default_factory=dict)
-    """The field's words for roles and keywords, which faults may use too: `{"primary": "leader"}`."""
+    """Further words that a fault may use as its `target`, each with its meaning: `{"primary": "leader"}`."""
     election_messages: tuple[str, ...] = ()
     """Message types that are used only for elections. A metric counts them."""
     quorum: Callable[[int], int] | None = None
     """Computes the quorum size from the number of members."""
     takeover_quorum: Callable[[int], int] | None = None
-    """The same for a pattern that needs votes only to replace its leader, and not to serve."""
+    """Computes the quorum size for a pattern that needs a quorum only to replace its leader, and not to serve."""
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
     changes_members: bool = False
-    """Whether its members obey the commands `add` and `remove` with the argument `node`, and report each change as
-    `members_committed`. The option `spares` then lists the nodes of `quorum_role` that are no members at first."""
+    """Whether an operator can change the members during a run.
+
+    If so, the members obey the commands `add` and `remove` with the argument `node`, and report each change with the
+    event `members_committed`. The option `spares` lists the nodes of `quorum_role` that are not members at first.
+    """
     operator_messages: tuple[str, ...] = ()
     """Message types that only an operator's command causes. A search without commands aims no fault at them."""
 
@@ -206,29 +229,40 @@ class Pattern:
     price: Mapping[str, str] = field(default_factory=dict)
     """The one or two metrics that show what this design costs, each with the words that follow its value.
 
-    Every first screen has them. `{"in-doubt-time": "with rows locked"}` gives "in-doubt-time  2.1 s with rows locked".
+    The first screen of a report always shows these metrics. For example, `{"in-doubt-time": "with rows locked"}` gives
+    the line "in-doubt-time  2.1 s with rows locked".
     """
     work_fields: tuple[str, ...] = ("gid",)
-    """The fields of messages and events that name a transaction or a task. The ID "g/back" is a part of "g".
+    """The fields of messages and events that hold the ID of a transaction or a task.
 
-    They tie a row to its operation where no handler does: in a background task, or after a restart.
+    Reports usually find the client's operation behind a message or event through the handler that produced it. In a
+    background task or after a restart there is no such handler, so they use this ID instead. Only the part before a
+    slash counts: "g/back" belongs to the transaction "g".
     """
     key_steps: Mapping[type[Message] | type[Event], str] = field(default_factory=dict)
     """The few messages and events that the first screen of a run draws, each with about 50 characters that explain it.
 
-    A text has the form of a caption: `{Accept: "accept ballot {ballot}"}`. That of an event, or of an answer to a
-    client, follows the name of its node. A broken variant has no key steps, because its bug may make a text untrue.
+    A text can include fields of its message or event: `{Accept: "accept ballot {ballot}"}`. For an event, or an answer
+    to a client, the report puts the name of the node before the text. A broken variant has no key steps, because its
+    bug may make a text untrue.
     """
 
     # What `chaosctl play` must know. The roles' `variables` say what it draws.
 
     game: tuple[str, ...] = ()
-    """The settings of a game that names only the pattern, written as for `--set`. Few accounts or keys fit best."""
+    """The settings that a game uses if the player names only the pattern, written as for `--set`.
+
+    Choose few accounts or keys, so that they fit into the picture.
+    """
     challenge: Challenge | None = None
+    """A goal for the player, which leads to the lesson of this pattern."""
     client_card: Callable[[Played], Iterable[CardLine]] | None = None
-    """Says in a game how what the clients were told compares with the data."""
+    """Returns the lines of the clients' card, which compares what clients were told with the data of the nodes."""
     remedies: Mapping[str, Remedy] = field(default_factory=dict)
-    """Other designs for the same moves, by label: `{"with a hot standby": Remedy(["system.options.standby=hot"])}`."""
+    """Other designs on which the player can repeat the moves of a game, by label.
+
+    An example is `{"with a hot standby": Remedy(["system.options.standby=hot"])}`.
+    """
 
     # How it is tested.
 
@@ -237,8 +271,8 @@ class Pattern:
     settle: float | None = None
     """Seconds without requests that replicas and messages in transit need before clients read the final state.
 
-    With None, a built-in pattern needs no such time. A pattern in a file of the user then gets its `grace`, or the
-    settle time of the workload if that is longer.
+    For a built-in pattern, None means that it needs no such time. For a pattern in a file of the user, None means its
+    `grace` or the settle time of the workload, whichever is longer.
     """
     broken: Mapping[str, type[Role]] = field(default_factory=dict)
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
@@ -247,7 +281,7 @@ class Pattern:
     invariants: tuple[Invariant, ...] = ()
     """Rules that must hold after every step of a node. Each is a check: `def one_leader` is called "one-leader"."""
     tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
-    """The faults under which it claims to pass its checks. `explore` brings no others."""
+    """The faults under which the pattern claims to pass its checks. `explore` injects no other faults."""
     ordered_links: bool = False
     """Whether it relies on links that keep their order, as chain replication does. This sets `network.ordered`."""
     swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
@@ -332,10 +366,13 @@ class Pattern:
 
 
 class AlwaysAnswering(dict[str, type[Role]]):
-    """Roles that together promise more than a correct protocol must. The check `progress` holds them to it.
+    """A dict of roles that are declared to answer every request, which not every correct protocol does.
 
-    Every node serves clients, also a follower. And a running node answers or refuses each request, even in a partition.
-    The promise is about these very classes and their broken variants, so `{**roles, "store": Other}` does not make it.
+    The check `progress` then demands two more things. Every node must serve clients, even a follower. And a running
+    node must answer or refuse each request, even in a partition.
+
+    The declaration covers only these classes and their broken variants. A pattern that replaces a role, as in
+    `{**roles, "store": Other}`, gets a plain dict, and so does not inherit the declaration.
     """
 
 

@@ -44,7 +44,10 @@ MAX_BACKOFF_FACTOR = 8
 """The waits of a `Backoff` stop doubling at this multiple of the first."""
 
 WriteCallback = Callable[[], None]
-"""A callback that emits the durable events of a database write. They survive a crash exactly if the write does."""
+"""A callback that emits the events that describe a database write.
+
+The events survive a crash if and only if the write does.
+"""
 
 
 class Role(Generic[OptionsT_co]):
@@ -66,9 +69,10 @@ class Role(Generic[OptionsT_co]):
     For any other role, the node reports such an early reply to the checks.
     """
     operator_commands: ClassVar[Mapping[str, Mapping[str, tuple[str, ...]]]] = {}
-    """The commands that `on_operator` obeys, each with its arguments and their valid values. No values means any.
+    """The commands that `on_operator` obeys, as `{command: {argument: valid values}}`.
 
-    An example is `{"promote": {}, "move": {"to": ()}}`. A file with any other command or argument is rejected.
+    An empty tuple allows any value. In `{"promote": {}, "move": {"to": ()}}`, `promote` takes no argument, and `move`
+    takes `to` with any value. An experiment with any other command or argument is rejected.
     """
     violates: ClassVar[str] = ""
     """For a broken variant, a subclass with one deliberate bug: the check that must find this bug."""
@@ -120,8 +124,8 @@ class Role(Generic[OptionsT_co]):
     async def rpc(self, dest: str, body: Message, timeout: float | TimerSetting, answer: type[MessageT]) -> MessageT:
         """Send a request and return its reply, of type `answer`.
 
-        Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. Pass a `timer`
-        if a client may get that error.
+        Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. If that error may
+        reach a client, pass `self.timer(option)` as the timeout, so that reports can name the option.
         """
         timer = timeout if isinstance(timeout, TimerSetting) else TimerSetting("", timeout)
         return await self._calls.rpc(dest, body, timer, answer)
@@ -138,7 +142,7 @@ class Role(Generic[OptionsT_co]):
         return self._calls.sleep(seconds)
 
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
-        """Return a context manager that leaves its block, where it waits, after `seconds` on this node's clock.
+        """Return a context manager that cancels its block at an `await`, after `seconds` on this node's clock.
 
         After `with self.timeout(1) as scope:`, `scope.cancelled_caught` says whether that has happened.
         """

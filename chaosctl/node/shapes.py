@@ -3,8 +3,9 @@
     def variables(self):
         return {"term": Value("term"), "outbox": Table("outbox/"), "resend": Countdown(self.resend)}
 
-A shape names keys of the role's store, or rows of its database, and holds no data itself. So a game can read it twice,
-from memory and from the disk. That tells which data is not on disk yet, and what a node that is down still has.
+A shape names keys of the role's store, or rows of its database, and holds no data itself. So a game, which is one run
+of `chaosctl play`, can read those keys twice: from memory and from the disk. The game can then show which data is not
+on disk yet, and what a node that is down still has.
 
 No run records a shape, so invariants and reports see only the other variables.
 """
@@ -20,9 +21,10 @@ class Shape(msgspec.Struct, frozen=True):
 
 
 class StoredShape(Shape, frozen=True):
-    """Data under a `key`, which is decoded as `kind`. `text` returns what to show of it, or None to leave it out.
+    """A shape for the data that a role has stored under `key`.
 
-    A game calls `text` again only when the store has changed.
+    A stored value is decoded as `kind` and passed to `text`, which returns what to show, or None to leave the value
+    out. A game calls `text` again only when the store has changed.
     """
 
     key: str
@@ -31,15 +33,22 @@ class StoredShape(Shape, frozen=True):
 
 
 class Value(StoredShape, frozen=True):
-    """One key. If it ends with a slash, `text` gets the list of all values under it, for example to add them up."""
+    """The value of one key.
+
+    A key that ends with a slash is a prefix. `text` then gets the list of all values under that prefix, for example to
+    add them up.
+    """
 
 
 class Table(StoredShape, frozen=True):
-    """The newest `rows` under a prefix, each with the rest of its key. A locked row of the database is marked."""
+    """A table of the newest rows under the prefix `key`. It shows at most `rows` of them.
+
+    Each row is named by its key without the prefix. A row of the database is marked while it is locked.
+    """
 
     rows: int = 4
     label: str = ""
-    """Stands before the key of each row, as in "key 0"."""
+    """A word to show before the name of each row. With the label "key", the row "0" appears as "key 0"."""
     note: Callable[[Any], str] = lambda _row: ""
     """Returns a detail that follows the row in small print."""
 
@@ -52,12 +61,19 @@ class Log(StoredShape, frozen=True):
     committed: Container[int] = ()
     """The indexes that this node knows to be committed."""
     term_name: Callable[[Any], str] | None = None
-    """Returns what the protocol calls the term of an entry, if that is not "term 3"."""
+    """Returns the name of an entry's term, such as "ballot 2.n3". By default, the name has the form "term 3"."""
     first_index: int = 1
     """The index in the key of the first entry. The page shows that entry as number 1."""
 
 
 class Countdown(Shape, frozen=True):
-    """A timeout: its end on the role's clock, or the method whose sleep or `rpc` it limits. None while it is idle."""
+    """A timeout of the role, which a game draws as it runs out.
+
+    `until` says when the timeout ends, in one of three ways:
+
+    - A number is the deadline, in seconds on the role's clock.
+    - A method of the role stands for the sleep or the `rpc` in which that method is waiting.
+    - None means that the timeout is not running.
+    """
 
     until: float | Callable[..., Any] | None

@@ -36,7 +36,7 @@ class ChangedRows(msgspec.Struct, Generic[Row], frozen=True):
     cursor: Cursor | None = None
     """Where the next read continues. None if the database does not track changes."""
     is_whole_table: bool = False
-    """There was no valid cursor, so `rows` replaces all that was read before."""
+    """Whether `rows` is the whole table, because there was no valid cursor. It then replaces all earlier reads."""
 
 
 class Tables:
@@ -45,7 +45,8 @@ class Tables:
     def __init__(self, rows: dict[str, bytes], incarnation: int) -> None:
         self._incarnation = incarnation
         self._tables: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
-        self._changed_keys: dict[str, list[str]] = {}  # By table, from the first request for its changes on.
+        # For each table, the keys that were written, in order. A table gets its list at the first call of `cursor`.
+        self._changed_keys: dict[str, list[str]] = {}
         for key, value in rows.items():
             self.write(key, value)
 
@@ -64,7 +65,8 @@ class Tables:
 
     def scan(self, prefix: str) -> dict[str, bytes]:
         """Return the rows whose keys start with `prefix`."""
-        # A prefix with a slash names its table. One without, such as "in", may match the keys of several tables.
+        # A prefix with a slash names its table. A prefix without a slash, such as "in", may match the keys of several
+        # tables.
         tables = [self._tables[_table_of(prefix)]] if "/" in prefix else list(self._tables.values())
         found: dict[str, bytes] = {}
         for rows in tables:

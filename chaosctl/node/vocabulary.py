@@ -36,7 +36,10 @@ POINT_POSITIONS = {
     "rollback_prepared": 1,
     "publish": 3,
 }
-"""The storage methods, each with the position of its argument `point`. The default is the method's name."""
+"""The storage methods, each with the position of its argument `point`.
+
+If a call omits that argument, its point is named after the method.
+"""
 
 
 @lru_cache(maxsize=256)
@@ -61,12 +64,18 @@ def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
 
 
 def captions(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, str]:
-    """Return the caption of each message or each event of these roles that has one, by name."""
+    """Return the captions of these roles' messages or events, by name. `base` is `Message` or `Event`.
+
+    A caption is the text that diagrams show for a message or event. Classes without a caption are left out.
+    """
     return {name: each.caption for name, each in classes_by_name(roles, base).items() if each.caption}
 
 
 def classes_by_name(roles: tuple[type[Role], ...], base: type[Tagged]) -> dict[str, type[Tagged]]:
-    """Return the messages or the events of these roles, sorted. A subclass replaces a base with the same name."""
+    """Return the classes of these roles' messages or events, sorted by name. `base` is `Message` or `Event`.
+
+    If a class and its subclass have the same name, the result has the subclass.
+    """
     # A subclass has a longer `__mro__`, so it comes after its base.
     classes = sorted(_reachable_subclasses(roles, base), key=lambda each: (tag_of(each), len(each.__mro__), str(each)))
     return {tag_of(each): each for each in classes}
@@ -102,7 +111,8 @@ def _reachable_calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
 @lru_cache(maxsize=256)
 def _calls_by_definition(module: ModuleType) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
-    # On another machine, a file of the user is not on the disk, where `inspect` looks. Only its loader has the source.
+    # When a run is sent to another machine, the user's files are not on that machine's disk, where `inspect` looks for
+    # the source. So we ask the module's loader first.
     loader = module.__loader__
     source = loader.get_source(module.__name__) if isinstance(loader, SourceFileLoader) else None
     body = ast.parse(source or inspect.getsource(module)).body

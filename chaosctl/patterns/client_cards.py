@@ -1,4 +1,14 @@
-"""The clients' cards of `chaosctl play` that several patterns share: one for keys, and one for accounts."""
+"""The clients' cards of `chaosctl play` that several patterns share: one for keys, and one for accounts.
+
+In a game, the *clients' card* is a few sentences that compare what clients were told with the data of the nodes:
+
+    Confirmed: key 0 = 7. It is on n1, n2.
+    Confirmed: key 1 = 8, but no node has it. It is lost.
+
+`played.tables` is the data that the nodes have now, and `played.final_tables` is the data that they will have once all
+faults have healed. A card needs both to tell lost data from data that is still on its way. `final_tables` is empty
+unless the game would fail its checks, so a game that passes never reports a loss or a stale read.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -7,7 +17,12 @@ from chaosctl.node.challenge import CardLine, Played, TablesByName
 
 
 def confirmed_writes(played: Played) -> Iterator[CardLine]:
-    """Yield a read that was stale, and which nodes have the newest confirmed write of each key."""
+    """Yield a line if the last read was stale, and then a line about the newest confirmed write of each key.
+
+    That line names the nodes that have the written value. If no node has it, another write may have replaced it. So the
+    write counts as lost only if every other write of the key has failed or was confirmed before it began, and if no
+    node will have the value in the end either.
+    """
     yield from _stale_read(played)
     writes = [call for call in played.calls if call.invoked.f in ("write", "cas") and call.outcome != "fail"]
     newest_by_key = {_key_of(call): call for call in played.confirmed("write")}
@@ -51,7 +66,7 @@ def sum_of_accounts(played: Played) -> Iterator[CardLine]:
 
 
 def _stale_read(played: Played) -> Iterator[CardLine]:
-    """Yield a line if the last read has returned a value that a confirmed write had replaced before it began."""
+    """Yield a line if the last read was stale: before the read began, a confirmed write had replaced its value."""
     reads = played.confirmed("read")
     if not reads or not played.final_tables:
         return
@@ -76,6 +91,7 @@ def _value_of(write: Any) -> Any:
 
 
 def _holders(tables: TablesByName, row: str, value: str) -> list[str]:
+    """Return the nodes whose table "keys" has this value in this row."""
     return sorted(node for node, rows in tables.get("keys", {}).items() if rows.get(row) == value)
 
 

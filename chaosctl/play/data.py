@@ -1,7 +1,15 @@
-"""What each simulated node holds over time: its `Role.variables`, with the shapes read from its store and its disk.
+"""Records the data and the timeouts of each simulated node over time, so that the page can draw them.
 
-The nodes report nothing for this, because each further row would make the history differ from that of the saved file.
-An observer looks into them after each step instead, and only from the time on that the page shows.
+A role lists what to draw in `Role.variables`. A variable is a plain value, or a *shape* (node/shapes.py), such as a
+table of the keys with some prefix. We read these keys from both memory and disk, to mark what is not synced yet. A
+snapshot of one node is called a *holding*:
+
+    Holding        n1 from 1.2 s on, with its running timeouts
+      Item         the variable "balances", which is a table
+        Cell       its row "a0", with the text "95"
+
+The nodes emit no events for this, because the recording of a game would then differ from a run of its saved file.
+Instead, a `NodeObserver` looks into its node after each step. It skips the steps before the time that the page shows.
 """
 
 from bisect import bisect_right
@@ -34,7 +42,7 @@ MAX_ITEMS = 12
 
 
 class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A value, a row of a table, or an entry of a log, whose `key` is its index."""
+    """A single value, a row of a table, or an entry of a log. `key` is the row's name or the entry's index."""
 
     key: str | int
     text: str
@@ -47,7 +55,7 @@ class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Item(msgspec.Struct, frozen=True):
-    """One variable. A table or a log has only its newest `cells`, and `count` in all."""
+    """One variable. For a table or a log, `cells` has only the newest rows, and `count` is the number of all rows."""
 
     name: str
     shape: Literal["value", "table", "log"]
@@ -66,7 +74,7 @@ class RunningTimeout(NamedTuple):
 
 
 class Holding(NamedTuple):
-    """What a node holds from a time on. All texts are printable."""
+    """What a node holds from `time_ns` until its next holding. All texts have passed through `printable`."""
 
     time_ns: int
     items: list[Item]
@@ -87,6 +95,7 @@ class Holdings:
         return self._observers[name]
 
     def begin(self) -> None:
+        """Start to record, beginning with what each node holds now."""
         self.is_watching = True
         for observer in self._observers.values():
             observer.look()
@@ -109,7 +118,7 @@ def observed(plan: Plan, holdings: Holdings) -> Plan:
 
 
 class _KeptItem(NamedTuple):
-    """The item of a shape, with the marks that it shows."""
+    """A cached item, with the locked rows and the committed log indexes from which it was built."""
 
     item: Item
     locked: set[str]
@@ -128,7 +137,7 @@ class _PatternWait(NamedTuple):
 
 
 class NodeObserver:
-    """Adds to the holdings of one node, until it starts again. A node that is down holds what its disk has."""
+    """Records the holdings of one node. After a restart, the node gets a new observer."""
 
     def __init__(self, owner: Holdings, holdings: list[Holding], node: Node, host: SimulatedHost) -> None:
         self._owner = owner
@@ -136,7 +145,9 @@ class NodeObserver:
         self._node = node
         self._host = host
         self._has_failed = False
-        # Most steps write nothing. So the item of a shape is kept until the store, or its marks, have changed.
+        # Most steps write nothing, so `_stored` caches the item of each shape, by role and variable. An item is built
+        # again when memory or disk differ from the copies in `_contents`, or when the locked rows or the committed
+        # indexes have changed.
         self._contents: tuple[Mapping[str, bytes], Mapping[str, bytes]] = {}, {}
         self._stored: dict[tuple[str, str], _KeptItem] = {}
         self._starts_ns: dict[Timer, int] = {}
@@ -155,7 +166,7 @@ class NodeObserver:
         try:
             with converting_errors():
                 items, timeouts = self._read()
-        except ChaosctlError as bug:  # A mistake in a picture must not change the game.
+        except ChaosctlError as bug:  # A bug in a role's `variables` must not change the game.
             items = [plain_item("cannot be shown", str(bug), max_chars=200)]
             timeouts = []
             self._has_failed = True
@@ -164,6 +175,10 @@ class NodeObserver:
             self._holdings.append(Holding(self._host.now_ns(), items, timeouts))
 
     def _read(self) -> tuple[list[Item], list[RunningTimeout]]:
+        """Return the variables of all roles as items, and the running timeouts.
+
+        A node that is down has lost its memory. So it shows only what is on its disk, and has no timeouts.
+        """
         items: list[Item] = []
         countdowns: dict[str, Countdown] = {}
         is_down = self._host.has_exited
@@ -194,7 +209,11 @@ class NodeObserver:
         return items[:MAX_ITEMS], timeouts[:MAX_ITEMS]
 
     def _timeouts(self, countdowns: Mapping[str, Countdown]) -> Iterator[RunningTimeout]:
-        """Yield the countdowns that run. A node that declares none shows its longest wait, named after its method."""
+        """Yield a timeout for each countdown that is running.
+
+        A countdown names either a deadline, or a method in which a task may be waiting for a timer. If the node
+        declares no countdown at all, yield its longest wait instead, named after the method that waits.
+        """
         now_ns = self._host.now_ns()
         waits = []
         for timer in self._host.scheduler.timers:
@@ -227,6 +246,7 @@ def plain_item(name: str, value: Any, max_chars: int = MAX_CHARS) -> Item:
 
 
 def tables_in(holdings: Mapping[str, Holding]) -> TablesByName:
+    """Return the text of all rows of all tables, as `tables[variable][node][row]`."""
     tables: dict[str, dict[str, dict[str, str]]] = {}
     for node, holding in holdings.items():
         for item in holding.items:
@@ -312,7 +332,7 @@ def _methods_of(timer: Timer) -> list[CodeType]:
 
 
 def _text(value: object, max_chars: int = MAX_CHARS) -> str:
-    """Return a value in few characters. Of a long list, that is its end."""
+    """Return a short text for a value. A long list is cut down to its last elements."""
     if isinstance(value, list | tuple | set | frozenset):
         texts = [_text(each) for each in list(value)[-MAX_ROWS:]]
         if len(value) > MAX_ROWS:

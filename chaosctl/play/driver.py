@@ -1,6 +1,7 @@
 """The child process of a game on real processes: an ordinary run, whose `Driver` takes its faults from stdin.
 
-Both directions have one JSON object per line:
+`chaosctl play` writes to the child's stdin, and the child answers on stdout. Each line is one JSON object. Time runs
+from left to right:
 
     play      GameJob          ChangeFaults ... ChangeFaults    FinishGame
     child             Begun                                               Failed, if the run could not finish
@@ -41,7 +42,7 @@ from chaosctl.support.errors import ChaosctlError
 
 
 class GameJob(msgspec.Struct):
-    """The text of an experiment, and the file by which its paths are resolved."""
+    """What to run: the `text` of an experiment, whose paths are relative to `file`, and the folder for `results`."""
 
     text: str
     file: str
@@ -49,7 +50,7 @@ class GameJob(msgspec.Struct):
 
 
 class ChangeFaults(msgspec.Struct, tag=True):
-    """Start the fault with this table, and end those with these names."""
+    """One move. `start` is the `[[faults]]` table of a fault to start, if any, and `ends` names the faults to end."""
 
     start: dict[str, Any] | None
     ends: tuple[str, ...]
@@ -80,7 +81,8 @@ class Player:
     async def run(self) -> None:
         clock = self.deployment.parts.clock
         members = self.deployment.parts.members
-        folder = members.data_directory(members.names[0]).parents[2]  # Of FOLDER/nodes/NODE/data.
+        # A node's data is in FOLDER/nodes/NODE/data, where FOLDER is the folder of the run.
+        folder = members.data_directory(members.names[0]).parents[2]
         self.report(Begun(str(folder), time.monotonic_ns() - clock.now_ns()))
         faults: dict[str, PlannedFault] = {}
         while True:
@@ -92,16 +94,18 @@ class Player:
             for name in order.ends:
                 self.schedule.cancel(faults.pop(name))
         for fault in faults.values():
-            if not fault.occurrence_count:  # A crash that still waits for its step.
+            if not fault.occurrence_count:  # A crash whose triggering message or event has not come.
                 self.schedule.cancel(fault)
         await clock.sleep_until(order.end_ns)
 
 
 def main() -> None:
     """Read the job from stdin, and run it."""
-    lines = io.FileIO(sys.stdin.fileno(), closefd=False)  # A thread that holds a buffer would block the exit.
+    # Read without a buffer: a thread that waits in a buffered read would keep Python from exiting cleanly.
+    lines = io.FileIO(sys.stdin.fileno(), closefd=False)
     reports = os.dup(sys.stdout.fileno())
-    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The user's code may print.
+    # The user's code may print. Send that to stderr, so that the real stdout carries only our reports.
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
 
     def report(message: Begun | Failed) -> None:
         with suppress(BrokenPipeError), open(reports, "wb", closefd=False) as output:

@@ -1,4 +1,9 @@
-"""What the server needs of a game that runs, whether in simulation or on processes."""
+"""`Engine` is what the web server needs of a running game. simulated.py and live.py implement it.
+
+An engine runs the experiment, takes the player's moves, and keeps the time that the page shows. A simulation offers two
+more things. A *forecast* is the verdict that the game would get if the player finished now. A *comparison* has two
+*sides*: the moves as they were played, and the same moves with a remedy, which is another design.
+"""
 
 import time
 from pathlib import Path
@@ -19,10 +24,18 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 
 
 class PlaybackControl(msgspec.Struct, forbid_unknown_fields=True):
-    """A request that controls the playback. `value` is the speed, or the run time to go back to, in seconds.
+    """A request of the page that controls the playback. Its `action` is one of the following.
 
-    "stop" goes back and pauses. "cure" shows the moves with the remedy `name`, or without a name as they were played.
-    In such a comparison, "stop" may also go forward, and "close" returns to the game.
+    pause     pause, or continue after a pause
+    step      go to the next recorded row, and pause
+    speed     set the speed to `value`
+    rewind    go back to the run time `value`, in seconds; in a comparison, also forward
+    stop      rewind, and pause
+    undo      take back the last move
+    reset     take back all moves
+    load-on   replace the player's operations with a generated load
+    cure      show the side with the remedy `name`, or without a name the side as played
+    close     leave the comparison, and return to the game
     """
 
     action: Literal["pause", "step", "speed", "rewind", "stop", "undo", "reset", "load-on", "cure", "close"]
@@ -35,12 +48,12 @@ class Forecast(msgspec.Struct):
 
     time_ns: int
     end_ns: int
-    """When its faults heal. That is later if the last one has only just started."""
+    """When the faults would heal. If the last fault has only just started, it gets some time to have an effect."""
     verdict: str
     why: str
     downtime: str
     final_tables: TablesByName
-    """See `Played`."""
+    """The data of the nodes after the faults have healed. It is empty unless the verdict is "fail"."""
 
 
 class RemedyComparison(msgspec.Struct):
@@ -79,7 +92,7 @@ class Engine:
         self.game = game
         self.results = results
         self.rows = Rows([], [], [], [])
-        """The rows reach beyond `now_ns`, so that it is known when each message will arrive."""
+        """The recording so far. It reaches beyond `now_ns`, so that the page knows when each message will arrive."""
         self.now_ns = 0
         self.speed = 1.0
         self.is_paused = False
@@ -98,12 +111,12 @@ class Engine:
 
     @property
     def moves_until_ns(self) -> int:
-        """The time of the last move that counts as made."""
+        """The time up to which moves count as made. On real processes it is after `now_ns`, as the picture lags."""
         return self.now_ns
 
     @property
     def pace(self) -> float:
-        """The speed at which time passes now."""
+        """The speed at which time passes now. For a moment, it may be below the `speed` that the player chose."""
         return self.speed
 
     def view(self) -> ShownRun:
@@ -136,7 +149,10 @@ class Engine:
         raise NotImplementedError
 
     def require_start(self) -> None:
-        """Raise MoveRefused until a client has been served, because an earlier fault would make the verdict unknown."""
+        """Raise MoveRefused while the cluster is starting, because so early a fault would make the verdict unknown.
+
+        The cluster is ready once it has served a client, or at the latest after MAX_STARTUP_NS.
+        """
         if self.game.has_load(self.game.moves):
             is_ready = any(row.type == "ok" and row.time <= self.now_ns for row in self.rows.operations)
         elif leader_event := self.game.info.leader_event:  # No client will come, so wait for a leader instead.

@@ -1,6 +1,6 @@
 """The moves of a player, and the experiment file that they make.
 
-A move starts a fault on named nodes, ends some, or sends an operation. A click on "Crash" at 1.2 s and one on
+A move starts a fault on named nodes, ends faults, or sends an operation. A click on "Crash" at 1.2 s and one on
 "Restart" at 2 s become:
 
     [[faults]]
@@ -10,9 +10,15 @@ A move starts a fault on named nodes, ends some, or sends an operation. A click 
     at = "1.2s"
     duration = "800ms"
 
-The file is the original one without its faults and its expected verdict. Every move passes the ordinary loader, so a
-game can do only what a file can do. A file has either a load or a script. So the move that turns the load off puts the
-operations so far into the script, and the player's own follow them.
+The rest of the file is the original experiment, without its faults and its expected verdict. Every move is validated by
+the ordinary loader, so a game can do only what a file can do.
+
+A fault is *armed* if it does not start at once, but waits for a *step* of the protocol: the next message or event of
+some type. For example, the player can arm a crash of n1 at the next "vote".
+
+Operations come from either a *load*, which the workload generates at some rate, or a *script*, which lists them one by
+one. A file cannot have both. So the player's first operation turns the load off: the operations that the load has sent
+so far become the start of the script, and the player's operations follow them.
 """
 
 import os
@@ -67,16 +73,17 @@ SYNC = "5ms"
 """The time that a simulated disk takes to sync. At the usual 0 ms, nobody would see data that is not on disk yet."""
 
 MAX_OPTION_VALUES = {"accounts": 6, "keys": 3}
-"""The most that a built-in experiment keeps of these options, so that all of its data fits on the page."""
+"""Upper limits for these options in a built-in experiment, so that all of its data fits on the page."""
 
 SLOW_S = 0.1
-"""What a slow node adds to each message on a local network."""
+"""The delay that the move "slow" adds to each message. On a slow network, it grows with the timeouts."""
 
 PLAY_ON_NS = NS_PER_S
 """A game lasts at least this long after its last fault has started, so that the fault has an effect."""
 
 MAX_MOVES = 200
 EXAMPLE_DRAWS = 2 * MAX_MOVES
+"""How many operations are drawn from the workload, as suggestions for what the player can send."""
 
 KEYS_OF_MOVES = ("name", "description", "duration", "faults", "stepwise")
 """The top-level keys that the game writes itself."""
@@ -112,8 +119,13 @@ class MoveRefused(Exception):
 class PlayerCommand(msgspec.Struct, forbid_unknown_fields=True):
     """What the player asks for.
 
-    `name` is a step, an operator's command, the fault to end, or the operation to send with `value`. To drop a message,
-    `value` is its ID.
+    The meaning of `name` and `value` depends on the action:
+
+        arm, drop-next   `name` is the label of a step, as in `Game.steps`
+        operate          `name` is the label of an operator's command, as in `Game.commands`
+        end              `name` is the fault to end
+        send             `name` is the operation, and `value` is its value
+        drop             `value` is the ID of the message
     """
 
     action: Action
@@ -131,8 +143,9 @@ class PlayerFault(NamedTuple):
     table: TomlTable
     state: Literal["down", "paused", "slow", ""] = ""
     nodes: frozenset[str] = frozenset()
-    """The nodes that it puts into that state."""
+    """The nodes that the fault puts into `state`."""
     cuts: frozenset[frozenset[str]] = frozenset()
+    """The links that the fault cuts, each as the set of its two nodes."""
     armed_words: str = ""
     """What the page says while the fault is armed, such as "n2 will crash at the next message vote"."""
     is_instant: bool = False
@@ -151,7 +164,7 @@ class Move(NamedTuple):
     start: PlayerFault | None
     ends: tuple[str, ...] = ()
     script: tuple[TomlTable, ...] | None = None
-    """The steps that it adds to the script. Even an empty tuple turns the load off."""
+    """The operations that the move adds to the script. Any value but None turns the load off, even an empty tuple."""
 
 
 class MoveTables(NamedTuple):
@@ -176,7 +189,7 @@ class Game:
 
     def __init__(self, experiment: str, overrides: Sequence[str], *, on_processes: bool) -> None:
         self.moves: list[Move] = []
-        """Each change replaces the list, so that another thread can tell whether it has changed."""
+        """The moves so far. Each change makes a new list, so that another thread can detect a change with `is`."""
         source, text, self._stem = _find(experiment)
         original = load(text, catalogue(), file=str(source), overrides=overrides)
         if isinstance(original, ApplicationExperiment):
@@ -187,6 +200,8 @@ class Game:
         subject = subject_of(original)
         self.is_simulated = not (on_processes or subject.why_not_simulated(source))
         is_built_in = bool(library.built_in_name(source))
+        # If the player has named only a pattern, and no experiment, use the settings that the pattern declares for
+        # games.
         names_pattern = is_user_file(experiment) or (is_built_in and experiment in PATTERNS)
         if names_pattern and subject.pattern and subject.pattern.game:
             text = self._text_of_pattern(original.system.subject, subject.pattern.game)
@@ -203,6 +218,7 @@ class Game:
 
         self.plan = self.plan_until(10 * NS_PER_S, MoveTables([]))
         """A plan without moves and with an arbitrary duration, for what all plans of this game have in common."""
+        # The game drops `expect.violates`, but the checks that it names must still run.
         if missing := [name for name in original.expect.violates if name not in self.plan.subject.check_names]:
             self.data.setdefault("expect", {})["checks"] = [*original.expect.checks, *missing]
         self.info = self.plan.describe_run(0, 0, is_simulated=self.is_simulated)
@@ -239,7 +255,10 @@ class Game:
         self.moves = [move for move in self.moves if move.script is None]
 
     def make_move(self, command: PlayerCommand, now_ns: int, rows: Rows) -> Move:
-        """Add a move in the next millisecond, in place of all later ones. Raises MoveRefused, and changes nothing."""
+        """Add a move in the next millisecond. If the player has rewound, the moves after `now_ns` are dropped.
+
+        Raises MoveRefused if the move is not possible. The game is then unchanged.
+        """
         if unknown := [node for node in command.nodes if node not in self.info.nodes]:
             raise MoveRefused(f"There is no node {unknown[0]}.")
         earlier = [move for move in self.moves if move.time_ns <= now_ns]
@@ -282,7 +301,8 @@ class Game:
                 fault = self._to_start(command, command.nodes, active, armed)
 
         pauses = []
-        if command.action == "crash":  # Otherwise the node would be paused again after its restart.
+        # A crash ends the pauses of its nodes. Otherwise a node would be paused again after its restart.
+        if command.action == "crash":
             pauses = [each.name for each in active if each.state == "paused" and each.nodes <= fault.nodes]
         return Move(time_ns, fault._replace(name=_unused_name(fault.name, earlier)), ends=tuple(pauses))
 
@@ -315,7 +335,9 @@ class Game:
         examples = [each for each in self._examples if each.f == command.name]
         if not examples:
             raise MoveRefused("First choose an operation.")
-        named = {each.node for each in examples if each.node}  # An audit goes to those that hold accounts.
+        # An operation usually goes to a serving node. But the workload may address it to other nodes: an audit goes to
+        # the nodes that hold accounts.
+        named = {each.node for each in examples if each.node}
         serving = self.plan.subject.serving_nodes
         takers = serving if named.issubset(serving) else sorted(named)
         node, *others = command.nodes or takers
@@ -330,15 +352,20 @@ class Game:
         return _step(time_ns, node, command.name, command.value)
 
     def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
-        """Return a value for each operation, as a script writes it. A write gets one that no client has sent yet."""
+        """Return the value that the page suggests for each type of operation, in the form that a script takes.
+
+        For a write, prefer a value that no client has sent yet. Idempotent operations, and operations with named
+        fields, such as transfers, may repeat a value.
+        """
         workload = self.plan.workload
 
         def written(value: Any) -> str:
-            return repr(value[-1:] if isinstance(value, list) else value)  # The player may choose another key.
+            # Of `[key, value]`, compare only the value, because the player may choose another key.
+            return repr(value[-1:] if isinstance(value, list) else value)
 
         sent = set()
         for row in history:
-            is_repeatable = row.f in workload.idempotent or isinstance(row.value, dict)  # Such as a transfer.
+            is_repeatable = row.f in workload.idempotent or isinstance(row.value, dict)
             if row.time <= now_ns and not is_repeatable:
                 sent.add(written(row.value))
         examples: dict[str, Any] = {}
@@ -473,9 +500,11 @@ class Game:
         return _next_millisecond_ns(max(now_ns, max(starts_ns) + PLAY_ON_NS))
 
     def tables(self, moves: list[Move], rows: Sequence[FaultRow], until_ns: int | None = None) -> MoveTables:
-        """Return the tables for all these moves, or for a game that ends at `until_ns`.
+        """Return the faults and the script that these moves put into the file.
 
-        A fault that has waited for its step in vain is left out, because it would make the verdict unknown.
+        With `until_ns`, the game ends at that time, and later moves are left out. An armed fault is left out too if its
+        step has not come before the fault or the game ends, because a fault without an effect would make the verdict
+        unknown.
         """
         if until_ns is not None:
             moves = [move for move in moves if move.time_ns <= until_ns]
@@ -489,7 +518,8 @@ class Game:
             start_ns = move.time_ns
             end_ns = ends_ns.get(fault.name)
             known_until_ns = end_ns or until_ns
-            if fault.is_armed and known_until_ns:  # Its `duration` counts from its step, which only the rows tell.
+            # The `duration` of an armed fault counts from its step, and only the rows tell when that step came.
+            if fault.is_armed and known_until_ns:
                 start_ns = times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
                 if not start_ns:
                     continue
@@ -504,7 +534,7 @@ class Game:
         return self._load(self._text(end_ns, tables))
 
     def save(self, end_ns: int, tables: MoveTables) -> None:
-        """Write that file under a free name, which is `file` afterwards. Raises RunError if that is impossible."""
+        """Write the experiment file under an unused name, and set `self.file` to it. Raises RunError on failure."""
         with converting_errors(folder=self._folder):
             for self.file in self._file_names():  # noqa: B020 - the text names its file.
                 with suppress(FileExistsError), self.file.open("x", encoding="utf-8") as output:
@@ -521,7 +551,10 @@ class Game:
         return self._text(round(self.plan.experiment.duration * NS_PER_S), MoveTables([]))
 
     def _text(self, end_ns: int, tables: MoveTables) -> str:
-        """Return the file. It has only the thresholds that these moves can measure, and names the others."""
+        """Return the text of the experiment file.
+
+        Thresholds that cannot be measured with these moves are left out, and the file's `description` names them.
+        """
         head = {"name": safe_name(self.file.stem), "description": "Played by hand.", "duration": time_text(end_ns)}
         data: dict[str, Any] = head | self.data | {"faults": tables.faults}
         if tables.script is not None:
@@ -537,7 +570,10 @@ class Game:
         return dump_tables(data)
 
     def _unmeasurable_thresholds(self, data: dict[str, Any]) -> list[Any]:
-        """Return the thresholds that the loader refuses. It took them in the original file, so they lack a fault."""
+        """Return the thresholds in `data` that the loader rejects.
+
+        The loader accepted them in the original file, so they must depend on a fault that the player has not made.
+        """
         refused = []
         try:
             if self.has_thresholds:
@@ -567,7 +603,10 @@ class Game:
             yield self._folder / f"{stem}-played-{number}.toml"
 
     def _fixed_tables(self, data: dict[str, Any], overrides: Sequence[str], plan: Plan) -> TomlTable:
-        """Return the tables that stay, with a load and a network that one can watch, unless `--set` says otherwise."""
+        """Return the tables of the file that do not depend on the moves.
+
+        The load and the network are slowed down so that the player can watch them, unless `--set` says otherwise.
+        """
         for name, keys in DROPPED_KEYS.items():
             table = data.get(name, {}) if name else data
             for key in keys:
@@ -585,7 +624,11 @@ class Game:
         return data
 
     def _rate_to_set(self, plan: Plan) -> float | None:
-        """Return the operations per second of the game, or None if the load of the file stays as it is."""
+        """Return the operations per second of the game, or None if the load of the file stays as it is.
+
+        The rate is usually RATE. But a file that sends no operations stays without them, a file that sets a rate keeps
+        it on real processes, and a stepwise experiment keeps the rate that it would have had.
+        """
         experiment = plan.experiment
         if experiment.workload.peak_rate == 0 and not experiment.workload.script:
             return None
@@ -596,7 +639,11 @@ class Game:
         return RATE
 
     def _with_slow_links(self, data: dict[str, Any]) -> TomlTable:
-        """Return the tables with a network and a disk that one can watch, unless that would decide the verdict."""
+        """Return the tables with LATENCY and SYNC as defaults, so that the player can watch messages and syncs.
+
+        If the file's timeouts are too short for these delays, return the tables unchanged, because the delays alone
+        could then decide the verdict.
+        """
         slower = data | {"network": {"latency": LATENCY} | data.get("network", {})}
         if "cpu" not in data:  # A file with processors measures capacity, which depends on the disk.
             slower["disk"] = {"sync": SYNC} | data.get("disk", {})
@@ -609,7 +656,8 @@ class Game:
 
 def _folder_for_saving(source: Path) -> Path:
     """Return where the game of this experiment is saved. Raises BadInput if chaosctl cannot write there."""
-    folder = source.parent  # The file names programs by their relative paths.
+    # Save beside the original, because an experiment names its programs by relative paths.
+    folder = source.parent
     if library.built_in_name(source) or source.is_fifo():
         folder = Path()
     if not os.access(folder, os.W_OK):
@@ -630,7 +678,10 @@ def _fit_to_page(tables: dict[str, Any]) -> None:
 
 
 def _find(name: str) -> tuple[Path, str, str]:
-    """Return an experiment's file, its text, and a stem for the saved file. A user's pattern gets a new file."""
+    """Return an experiment's path, its text, and a stem for the name of the saved file.
+
+    If `name` is a Python file with a user's pattern, there is no experiment yet, so make up a minimal experiment.
+    """
     if is_user_file(name):
         file = Path(name)
         return file.with_name(f"{file.stem}-played.toml"), dump_tables({"system": {"pattern": file.name}}), file.stem
@@ -640,7 +691,7 @@ def _find(name: str) -> tuple[Path, str, str]:
 
 
 def opening_ns(plan: Plan) -> int:
-    """Return the time at which a simulated game opens. Its cluster is ready by then, and so is that of a remedy."""
+    """Return the run time at which a simulated game opens: late enough for the cluster to be ready, with any remedy."""
     return NS_PER_S * plan.subject.timeouts.factor
 
 
@@ -655,7 +706,7 @@ def first_error(error: BadInput) -> str:
 
 
 def _examples_of(workload: Workload) -> list[Invocation]:
-    """Return operations that the player might send, with the most telling first."""
+    """Return operations that the player might send: the workload's few conflicting operations, then random ones."""
     chance = Random(0)
     drawn = [*workload.small_script(), *(workload.next(client, chance) for client in range(EXAMPLE_DRAWS))]
     return [each for each in drawn if each]
@@ -670,7 +721,11 @@ def _step(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
 
 
 def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> PlayerFault:
-    """Return the loss of a message that is under way. It starts 1 ns before the send, so nothing earlier changes."""
+    """Return a fault that drops a message which is under way.
+
+    The fault starts 1 ns before the message was sent, so that nothing earlier changes. It selects the message by type,
+    sender and receiver, and by its position among the like messages that were sent at the same instant.
+    """
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
     if len(rows) != 1 or rows[0].time <= 0:  # A second row means that it has arrived, or is lost.
         raise MoveRefused("This message is not under way. Rewind to drop it.")

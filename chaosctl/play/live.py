@@ -1,6 +1,7 @@
 """Plays a game on real processes. Time cannot stop there, so a move is injected at once.
 
-The run is a child process (`driver.py`), so that drawing cannot delay its messages. The rows come from its files.
+The run happens in a child process (`driver.py`), so that drawing cannot delay its messages. This process sends the
+moves to the child's stdin, and learns what has happened by reading the run's log files as they grow.
 """
 
 import subprocess
@@ -46,7 +47,8 @@ class Live(Engine):
         self._begun: Begun | None = None
         self._failed: Failed | None = None
         self._logs: list[GrowingLog[Any]] = []
-        # In a session of its own, it does not get the terminal's Ctrl-C. It ends when its input does.
+        # The child gets a session of its own, so that the terminal's Ctrl-C does not reach it. It stops when its stdin
+        # is closed.
         self._child = subprocess.Popen(
             python_command("chaosctl.play.driver"),
             stdin=subprocess.PIPE,
@@ -89,7 +91,8 @@ class Live(Engine):
             raise RunError("the game ended before the system had started, so there is nothing to save.")
         folder = Path(self._begun.folder)
         if self.game.has_thresholds and read_run(folder).recording.complete:
-            # The run began without faults, and therefore without the thresholds that need one.
+            # The run began with a file that had no faults, and so lacked the thresholds that need a fault. The saved
+            # file has these thresholds, so judge the run again.
             judge_again(folder, [], write=True)
         return folder
 
@@ -119,6 +122,7 @@ class Live(Engine):
         moves = []
         for move in self.game.moves:
             if fault := move.start:
+                # An armed fault, which waits for a message or an event, keeps the time at which it began to wait.
                 applied_ns = times_ns.get((fault.name, "applied"), move.time_ns)
                 moves.append(Move(move.time_ns if fault.is_armed else applied_ns, fault))
             for name in move.ends:
@@ -135,7 +139,7 @@ class Live(Engine):
 
     def _send(self, order: GameJob | ChangeFaults | FinishGame) -> None:
         assert self._child.stdin, "it is a pipe"
-        with suppress(BrokenPipeError):  # `finish` reports why it has ended.
+        with suppress(BrokenPipeError):  # `finish` reports why the child has ended.
             self._child.stdin.write(msgspec.json.encode(order) + b"\n")
             self._child.stdin.flush()
 

@@ -1,7 +1,16 @@
-"""What a run looks like at one time. The picture depends only on the recorded rows, so the run may be of any kind.
+"""Computes the *picture* of a run at one time: its nodes, the messages in flight, and a timeline.
 
-It decides nothing itself: who leads and who is in doubt comes from `analysis/history/`, as it does for the checks, and
-the states and the timeline are those of the report. All texts are printable, and the page escapes them.
+The picture comes from the recorded rows, so the run may be simulated or on real processes. Who leads, and which
+participant of a transaction is *in doubt*, that is, waits for the decision, comes from `analysis/history/`, as it does
+for the checks.
+
+The timeline has the same facts as the report, such as crashes and new leaders. Between them stand *key steps*: events
+and messages for which the pattern has a few words of explanation.
+
+A simulated node shows its *holding*, the data that data.py has read from it. A node without a holding shows its *cells*
+in the report's table of states, which have the values that it last reported in events.
+
+All texts are free of control characters, and the page escapes their HTML.
 """
 
 from bisect import bisect_left, bisect_right
@@ -44,14 +53,15 @@ DOUBT_CHECK = "nothing-in-doubt"
 
 # These times are for a local network. They grow with the timeouts on a slow one.
 USUAL_DOUBT_NS = 100 * NS_PER_MS
-"""Each participant is in doubt for a round trip, so only a longer doubt raises the alarm."""
+"""Every participant is in doubt for a round trip, so the picture shows only a doubt that lasts longer than this."""
 MAX_FLIGHT_NS = 400 * NS_PER_MS
+"""How far before and after its time a picture looks for the sending and the arrival of messages."""
 SAME_MOMENT_NS = 2 * NS_PER_MS
 """Nodes that take the same step within this time share a line of the timeline."""
 
 OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
 OUTAGES_SLOWDOWN_NS = 25 * NS_PER_S
-"""Outages are computed once per interval. Each time that a game has lasted this much longer, one interval is added."""
+"""Outages are computed every 250 ms at first, every 500 ms after 25 s, every 750 ms after 50 s, and so on."""
 
 MAX_FLIGHTS = 300
 MAX_CONTENT_BYTES = 500
@@ -70,7 +80,7 @@ class NodePicture(msgspec.Struct):
     status: Literal["running", "paused", "down"]
     is_leader: bool
     doubt: str
-    """For how long it has been in doubt, if that is unusual."""
+    """For how long the node has been in doubt, in words. It is empty unless that time is unusually long."""
     items: list[Item]
     timeouts: list[RunningTimeout]
 
@@ -85,6 +95,7 @@ class Flight(NamedTuple):
     sent_ns: int
     arrived_ns: int | None
     is_routine: bool
+    """Whether it is a heartbeat or a similar background message, which the page draws faintly."""
     content: str
 
 
@@ -97,7 +108,7 @@ class EndedOperation(NamedTuple):
 
 
 class Period(NamedTuple):
-    """A time in which a node led, or in which a fault held it."""
+    """A span of time in which a node led, was down, was paused, or had a link cut."""
 
     node: str
     kind: Literal["leads", "down", "paused", "cut"]
@@ -110,12 +121,14 @@ class Picture(msgspec.Struct):
 
     nodes: list[NodePicture]
     cuts: list[list[str]]
+    """The links that are cut, each as [source, destination]."""
     flights: list[Flight]
     outcomes: list[EndedOperation]
     periods: list[Period]
     timeline: list[tuple[int, str, str]]
     """The time, the text and the kind of the latest facts."""
     alarm: str
+    """A sentence if several nodes believe that they lead, and otherwise empty."""
 
 
 class _KeyStep(NamedTuple):
@@ -221,7 +234,10 @@ class Painter:
             yield node
 
     def _outages(self, rows: Rows, now_ns: int) -> list[Fact]:
-        """Return the report's lines about outages. They need all operations, so they are renewed ever more rarely."""
+        """Return the report's lines about outages.
+
+        Computing them reads all operations so far. So the result is cached, for longer and longer as the game goes on.
+        """
         interval_ns = OUTAGES_INTERVAL_NS * (1 + now_ns // OUTAGES_SLOWDOWN_NS)
         now_ns -= now_ns % interval_ns
         if now_ns != self._outages_ns:
@@ -247,6 +263,10 @@ class Painter:
             yield Fact(time_ns, f"{sender} → {', '.join(nodes)}: {words}")
 
     def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
+        """Yield a line for each operation that the player has sent, and a line for its answer.
+
+        The lines have the kind "recovery", which the page highlights as it does the player's faults.
+        """
         operations = rows_between(rows.operations, min(sent_ns), now_ns)
         for call in calls_of(Recording(self._info, operations)):
             if call.invoked.time in sent_ns:
@@ -259,6 +279,10 @@ class Painter:
     # Following the events.
 
     def _follow_events(self, rows: Rows, now_ns: int, first_sent_ns: int | None) -> None:
+        """Process the events between the last picture and `now_ns`.
+
+        Start from the first event again if the player has rewound, or if a new simulation has changed the past.
+        """
         count = self._event_count  # After most moves, the new simulation has the same past.
         has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
         if not has_same_past or now_ns < self._now_ns:
@@ -284,11 +308,16 @@ class Painter:
         self._entry_terms: dict[tuple[str, str], object] = {}  # By node and index.
         self._cells: Cells = Cells(self._info)
         self._filled_columns: set[str] = set()
-        self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)  # By node and transaction.
+        # The text of each column, by node and transaction. The transaction is "" for cells about the node itself.
+        self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)
         self._shown_transaction: dict[str, str] = {}
 
     def _follow(self, row: EventRow, *, is_followed: bool) -> None:
-        """Take the next event. The timeline follows the player's operations, and what only faults bring about."""
+        """Update the node's cells, the timeline and the open transactions with the next event.
+
+        Most events are too frequent for the timeline. `is_followed` says that this event is of interest anyway: either
+        the player has begun to send operations, or no event of its type occurred before the first fault.
+        """
         if row.node not in self._info.nodes:
             return
         for change in self._cells.changes_by(row):
@@ -301,18 +330,18 @@ class Painter:
         if LOG_ENTRY in self._info.vocabulary.event_cells.get(row.event, {}).values():
             self._follow_entry(row)
 
-        work = work_id(self._info, row.fields)
+        transaction_or_task = work_id(self._info, row.fields)
         # Key events of a single transaction or task would flood the timeline.
-        is_always_shown = row.event in self._info.vocabulary.key_events and not work
-        if row.role == RUNNER or (row.event in self._fact_event_names and not work):
+        is_always_shown = row.event in self._info.vocabulary.key_events and not transaction_or_task
+        if row.role == RUNNER or (row.event in self._fact_event_names and not transaction_or_task):
             self._fact_events.append(row)
         elif row.event in self._captions and (is_followed or is_always_shown):
             self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
-        if work and self._shows_doubt:
+        if transaction_or_task and self._shows_doubt:
             self._of_open_transactions.append(row)
 
     def _follow_entry(self, row: EventRow) -> None:
-        """Tell when a node's log gets an entry of another term at an index that it has had."""
+        """Add a line to the timeline if this event overwrites a log entry with an entry of another term."""
         index = str(row.fields.get("index"))
         term = row.fields.get("term")
         old_term = self._entry_terms.get((row.node, index), term)
@@ -321,6 +350,7 @@ class Painter:
             self._add_key_step(row, f"overwrites its entry {index} of term {old_term} with that of term {term}")
 
     def _add_key_step(self, row: EventRow, words: str) -> None:
+        """Add a line to the timeline, or add the node to a line with the same words at almost the same time."""
         for position, step in enumerate(self._key_steps):
             if step.words == words and row.time - step.time_ns < SAME_MOMENT_NS * self._factor:
                 self._key_steps[position] = step._replace(nodes=tuple(sorted({*step.nodes, row.node})))
@@ -328,7 +358,11 @@ class Painter:
         self._key_steps.append(_KeyStep(row.time, (row.node,), words))
 
     def _doubts_ns(self, now_ns: int) -> dict[str, int]:
-        """Return the nodes that have been in doubt for unusually long, each with that time. Forget all other work."""
+        """Return for how long each node has been in doubt, for the nodes at which that time is unusually long.
+
+        The cells of such a node then show its oldest transaction in doubt. This also forgets the events of all
+        transactions about which no node is in doubt.
+        """
         prepares = []
         with suppress(MalformedEventError):  # The checks report it.
             branches = branches_of(Recording(self._info, events=self._of_open_transactions))
@@ -344,7 +378,11 @@ class Painter:
         return doubts_ns
 
     def _reported_items(self, node: str) -> list[Item]:
-        """Return a node's cells, with those of the one transaction that it is in doubt about, or worked on last."""
+        """Return the cells that a node has filled with its events.
+
+        Each transaction has its own cells, but only one transaction is shown: the transaction about which the node is
+        in doubt, or else the last that it worked on.
+        """
         transaction = self._shown_transaction.get(node)
         cells = dict(self._shown[node, ""])
         if transaction:
@@ -371,9 +409,10 @@ class Painter:
                 yield Flight(row.id, source, dest, printable(row.type, 30), row.time, arrived_ns, is_routine, content)
 
     def _idle_forms(self, rows: Rows) -> set[bytes]:
-        """Return the messages, without their numbers, that nodes send before any client has come.
+        """Return the forms (see `_form_of`) of the messages that an idle cluster sends just before the game opens.
 
-        This finds heartbeats that have no type of their own, such as Raft's empty AppendEntries.
+        This finds heartbeats that have no type of their own, such as Raft's empty AppendEntries. If clients have sent
+        operations by then, the cluster was not idle, and the result is empty.
         """
         end_ns = opening_ns(self.plan)
         if rows_between(rows.operations, 0, end_ns):
@@ -383,12 +422,16 @@ class Painter:
 
 
 def _form_of(message: MessageRow) -> bytes:
-    """Return a message without its numbers."""
+    """Return a message's type and its body without digits, so that heartbeats of different rounds look the same."""
     return message.type.encode() + bytes(message.body).translate(None, b"0123456789")
 
 
 def _folded_lines(facts: list[Fact]) -> list[tuple[int, str, str]]:
-    """Return the timeline. A step that is repeated has one line, unless a move or an answer lies between."""
+    """Return the lines of the timeline, each as time, text and kind.
+
+    Facts with the same text share one line, which ends in "(3 times)", for example. A fact that is no plain event, such
+    as a move or an answer to the player, ends this folding, so that later repeats get a new line.
+    """
     groups: list[list[Fact]] = []
     open_groups: dict[str, list[Fact]] = {}
     for fact in sorted(facts, key=attrgetter("time_ns")):
@@ -419,7 +462,7 @@ def exchange_words(call: Call, workload: Workload) -> str:
     if call.completed is None:
         answer = "no answer yet"
     elif isinstance(call.result, dict) and call.invoked.f not in workload.idempotent:
-        answer = "ok"  # The other fields of a receipt are for the checks.
+        answer = "ok"  # The other fields of an update's answer are for the checks.
     elif call.outcome == "ok":
         answer = answer_words(call)
     else:
@@ -428,7 +471,10 @@ def exchange_words(call: Call, workload: Workload) -> str:
 
 
 def first_served_ns(rows: Rows) -> int:
-    """Return when the cluster first served a client or met a fault. A refusal before that is no outage."""
+    """Return the time of the first served operation or of the first fault, whichever is earlier.
+
+    Until then the cluster is still starting, so a refusal is no outage. The result is 0 if no operation was served.
+    """
     served_ns = next((row.time for row in rows.operations if row.type == "ok"), 0)
     return min(served_ns, rows.faults[0].time) if rows.faults else served_ns
 

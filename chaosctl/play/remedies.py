@@ -1,4 +1,8 @@
-"""The remedies of a pattern, and the files in which a game is played again with one of them."""
+"""Plans a game again with a *remedy*: a change of design that may prevent the failure that the player has caused.
+
+A pattern declares each remedy as settings for `--set`. They may change an option, as `system.options.standby=hot` does,
+or replace the whole pattern, as `system.pattern=tcc` does. The moves must then be adapted to the other pattern.
+"""
 
 from copy import deepcopy
 
@@ -17,7 +21,11 @@ COSTS_NS = 2 * NS_PER_S
 
 
 def remedies_of(game: Game) -> dict[str, Remedy]:
-    """Return each remedy that would change the system, by label. A broken variant's remedy has no settings."""
+    """Return the remedies to offer, by label, without those whose settings the game has already.
+
+    The only remedy for a broken variant is the correct protocol. That remedy needs no settings, because `with_remedy`
+    always removes `system.broken`.
+    """
     pattern = game.plan.subject.pattern
     if pattern is None or not game.is_simulated:
         return {}
@@ -29,9 +37,11 @@ def remedies_of(game: Game) -> dict[str, Remedy]:
 
 
 def with_remedy(game: Game, remedy: Remedy) -> Game:
-    """Return the game with a remedy. If that is another pattern, it keeps the options that both have.
+    """Return a copy of the game with the remedy's settings applied.
 
-    A pattern with fewer roles runs only on the nodes that had these roles, so that each node keeps its data.
+    If the remedy switches to another pattern, only the options that the new pattern knows are kept. If the new pattern
+    has only some of the old roles, it runs only on the nodes that had these roles, so that each node keeps its data.
+    For example, `outbox` has no transaction manager, so it drops that node of `tcc`.
     """
     cured = game.copy()
     system = cured.data["system"]
@@ -50,9 +60,10 @@ def with_remedy(game: Game, remedy: Remedy) -> Game:
 
 
 def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables) -> Plan | None:
-    """Return the same moves in the other design, or None if it lacks a node, a message or a command that they use.
+    """Return a plan that makes the same moves with the remedy applied.
 
-    A client is free to choose its node, so an operation for a missing node goes to the first node instead.
+    Return None if a fault needs a node, a message or a command that the new design lacks. An operation for a missing
+    node is no obstacle: a client is free to choose its node, so the operation goes to the first node instead.
     """
     faults = deepcopy(tables.faults)
     for fault in faults:

@@ -1,4 +1,9 @@
-"""What the page says about the outcome of a game: its verdict, the clients' card, and how a remedy compares."""
+"""What the page says about the outcome of a game.
+
+- The *forecast* is the verdict that the game would get if the player finished now.
+- A *comparison* is a table with two columns: the game as played, and the same moves with a remedy.
+- The *clients' card* shows the last answers to clients, and how they compare with the data of the nodes.
+"""
 
 import sys
 from pathlib import Path
@@ -40,6 +45,7 @@ class JudgedGame(NamedTuple):
         return summary_of(StoredRun(Path(), {}, self.run.recording, self.run.verdict, self.run.metrics, experiment))
 
     def forecast(self, now_ns: int) -> Forecast:
+        """Return the verdict with one reason. A failure of consistency takes precedence over other reasons."""
         summary = self.summary()
         verdict = self.run.verdict.verdict
         if summary.reasons and summary.consistency.result != "fail":
@@ -52,7 +58,11 @@ class JudgedGame(NamedTuple):
         )
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
-        """Return one side of a comparison, by label. Faults distort latency, so that comes from `without_faults`."""
+        """Return this game's column of a comparison: the texts for its harm, its downtime and its price.
+
+        The price is what the design costs: the metrics in `Pattern.price`, and the usual latency. Faults distort
+        latency, so it is taken from the run `without_faults`.
+        """
         pattern = self.run.plan.subject.pattern
         assert pattern, "only a pattern is simulated"
         prices = []
@@ -81,7 +91,11 @@ class JudgedGame(NamedTuple):
 
 
 class ClientCard(NamedTuple):
-    """What the clients were told last, how that compares with the data, and whether that meets the challenge."""
+    """The clients' card.
+
+    `answers` has the last operations with their answers. `lines` sums up how clients have fared, for example that a
+    confirmed write is lost. `is_met` says whether the player has reached the goal in `Pattern.challenge`.
+    """
 
     answers: list[CardLine]
     lines: list[CardLine]
@@ -89,7 +103,7 @@ class ClientCard(NamedTuple):
 
 
 def client_card(view: ShownRun, now_ns: int) -> ClientCard:
-    """Return the card at this time. The challenge is judged with it, so that the two cannot disagree."""
+    """Return the card at this time. The challenge is judged from the same data, so it cannot contradict the card."""
     info = replace(view.info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
     calls = calls_of(Recording(info, rows_between(view.rows.operations, 0, now_ns)))
     answers = [
@@ -114,7 +128,7 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
             is_met = bool(pattern.challenge and pattern.challenge.is_met(played))
             if pattern.client_card:
                 lines += [CardLine(printable(text), is_harm) for text, is_harm in pattern.client_card(played)]
-    except ChaosctlError as bug:  # A mistake in a picture must not end the game.
+    except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
         lines.append(CardLine(printable(f"cannot be shown: {bug}")))
     lines.sort(key=lambda line: not line.is_harm)  # Harm comes first.
     return ClientCard(answers, lines[:MAX_CARD_LINES], is_met)

@@ -3,12 +3,14 @@
 A move can kill processes, so nobody else may play. Any web site can send requests to loopback, and so can other users
 of the machine. Therefore:
 
-    a secret in the address     keeps out both
+    a secret in the address     keeps out other sites and other users
     moves only by POST          keep out a link or an image that has got hold of the address
     `Host` must be loopback     keeps out a site whose name resolves to 127.0.0.1 (DNS rebinding)
     `Origin` must be the page   keeps out the forms and scripts of other sites
 
-The port in `Host` may be any, because an SSH tunnel changes it.
+`Host` may name any port, because an SSH tunnel changes the port.
+
+The page gets `setup` once, and then keeps asking for the next `frame`. `GameServer.obey` lists what it can POST.
 """
 
 import re
@@ -86,9 +88,11 @@ class GameSetup(msgspec.Struct):
     system: str
     summary: str
     speeds: tuple[float, ...]
-    """Empty on processes."""
+    """The playback speeds that the player can choose. Empty on real processes, which keep real time."""
     steps: list[str]
+    """The labels of the messages and events for which a fault can wait."""
     commands: list[str]
+    """The labels of the operator's commands."""
     challenge: ShownChallenge | None
     nodes: tuple[str, ...]
     has_leader: bool
@@ -106,7 +110,7 @@ class Result(msgspec.Struct):
 
 
 class ShownFault(NamedTuple):
-    """An active or armed fault, which puts its `nodes` into a `state`."""
+    """A fault that has put its `nodes` into a `state`. The state is "armed" while it waits for a message or event."""
 
     name: str
     words: str
@@ -115,7 +119,7 @@ class ShownFault(NamedTuple):
 
 
 class GameFrame(msgspec.Struct):
-    """The state of a game. Its `picture` is None while it would not show the last move yet."""
+    """The state of a game at one time. While the engine is not ready, `picture` is None, and `waits_for` says why."""
 
     now_ns: int
     speed: float
@@ -125,12 +129,12 @@ class GameFrame(msgspec.Struct):
     """The load and the network, which may differ from those of the original file."""
     has_load: bool
     examples: dict[str, Any]
-    """A value for each operation that the player can send. A write gets one that is new."""
+    """A suggested value for each type of operation. For a write, it is a value that no client has sent yet."""
     is_paused: bool
     waits_for: str
     picture: Picture | None
     faults: list[ShownFault]
-    """They come from the moves, so they show at once."""
+    """The present faults. They are taken from the moves, so the page shows them before the run has recorded them."""
     has_moves: bool
     forecast: Forecast | None
     card: ClientCard | None
@@ -178,7 +182,10 @@ class GameServer(ThreadingHTTPServer):
             self._engine.end()
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Cut the oldest connection if too many are open. Each has a thread, and those of the player are short."""
+        """Accept a connection, and cut the oldest connections if too many are open, because each occupies a thread.
+
+        The player's requests end quickly, so an old connection is unlikely to be the player's.
+        """
         still_open = [each for each in self._connections if each.fileno() >= 0]
         self._connections = [*still_open, request]
         for oldest in self._connections[:-MAX_CONNECTIONS]:
@@ -251,7 +258,11 @@ class GameServer(ThreadingHTTPServer):
             )
 
     def obey(self, name: str, body: bytes) -> str:
-        """Carry out a POST, and return why it is refused, or "". Raises msgspec.DecodeError for a malformed one."""
+        """Carry out a POST. Return "" on success, or else the reason why it is refused.
+
+        `name` is "move" for a move, "time" to control the playback, "finish" to end the game, or "seen" when the page
+        has shown the result. Raises msgspec.DecodeError if the body is malformed.
+        """
         engine = self._engine
         with self._lock:
             try:

@@ -1,10 +1,13 @@
 """Plays a game in simulation. A move injects nothing: it changes the file, which is then simulated from its start.
 
-A fault that is injected into a running simulation can come in another order among the events of its instant, and the
-saved file would then give another history. A new simulation costs about 30 ms for each second of the game. In return,
-rewinding only shows earlier rows, undo only drops a move, and the verdict so far is that of one more simulation.
+The saved file must give the same history as the game. If we injected a fault into a running simulation, it could come
+in another order among the events of its instant than it does in a run of the file. A new simulation costs about 30 ms
+for each second of the game. In return, rewinding only shows earlier rows, and undo only drops a move. The *forecast*,
+which is the verdict if the player finished now, takes just one more simulation.
 
-The main thread simulates, because only there can the watchdog stop a pattern that loops for ever.
+The main thread simulates, because only there can the watchdog stop a pattern that loops for ever. It stays a few
+seconds ahead of the time that the page shows. The web server's threads advance that time and make the moves. Each move
+replaces the list `game.moves`, and interrupts the simulation that is running.
 """
 
 import time
@@ -34,25 +37,25 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 SPEEDS = (0.01, 0.05, 0.2, 1.0)
 FIRST_SPEED = 0.05
-"""A message of 10 ms then travels for 0.2 s."""
+"""The speed at which a game starts. A message with a latency of 10 ms then travels for 0.2 s on the page."""
 
 FOLLOW_SPEED = 0.02
 FOLLOW_NS = 100 * NS_PER_MS
-"""For so long after the player has sent an operation, the first speed is lowered, so that the eye can follow it."""
+"""For this long after the player sends an operation, FOLLOW_SPEED replaces FIRST_SPEED, so the eye can follow it."""
 
 LEAD_NS = 8 * NS_PER_S
-"""How far a simulation runs ahead of the page in real time. The next one starts when half of that is used up."""
+"""How far a simulation runs ahead of the page at speed 1. The next simulation starts when half of this is used up."""
 MIN_LEAD_NS = 3 * NS_PER_S
 
 MAX_FRAME_S = 0.25
-"""A page that asks more rarely is hidden or slow, and must not miss anything."""
+"""The most real time that counts between two pictures, so that a hidden or slow page does not skip anything."""
 
 FORECAST_PAUSE_S = 0.5
 POLL_S = 0.01
 
 
 class GameSimulation:
-    """One simulation of some moves, which may still be under way. The page may show it between two times."""
+    """One simulation of a list of moves. The page may show it from `start_ns` to `end_ns`, even while it still runs."""
 
     def __init__(self, game: Game, moves: list[Move], start_ns: int, end_ns: int) -> None:
         self.moves = moves
@@ -60,14 +63,14 @@ class GameSimulation:
         self.start_ns = start_ns
         self.end_ns = end_ns
         self.margin_ns = MAX_FLIGHT_NS * game.plan.subject.timeouts.factor
-        """It runs this much further, because a message that has not arrived yet would look lost."""
+        """How far the simulation must be ahead of the page, because a message that has not arrived would look lost."""
         self.recorder = Recorder.in_memory()
         self.status = RunStatus()
         self._conductor: Conductor | None = None
 
     @property
     def reached_ns(self) -> int:
-        """The run time before which the page may show it now."""
+        """The run time up to which the simulation is ready to be shown."""
         if not (self._conductor and self._conductor.journal.has_begun):
             return 0
         return min(self.end_ns, self._conductor.clock.now_ns() - self.margin_ns)
@@ -119,13 +122,19 @@ class Simulated(Engine):
     # The main thread.
 
     def play(self) -> None:
+        """Until the game is over, run whichever simulation is most urgent.
+
+        First comes the simulation that the page shows, then a comparison with a remedy that the player has asked for,
+        and last the forecast. While a comparison is open, there is nothing to simulate.
+        """
         next_forecast_s = 0.0
         while not self.is_over:
             moves = self.game.moves
             now_ns = self.now_ns
             newest = self._newest
             lead_ns = max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
-            # A move first changes the list and then interrupts, so it may hit the very simulation that it needs.
+            # A move first replaces the list and then interrupts. In between, we may have started a simulation of the
+            # new list. So an interrupted simulation is stale even if it has the right moves.
             is_stale = newest.moves is not moves or newest.status.interrupted
             has_enough_lead = newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2
             if self.comparison:
@@ -157,10 +166,12 @@ class Simulated(Engine):
                 plan = observed(self.game.plan_until(duration_ns, tables), simulation.holdings)
                 host_simulation_in_memory(simulation.run_load, plan, simulation.recorder, status)
         if not (status.complete or status.interrupted) and self._is_wanted(moves):
-            # It has reached a limit, such as a busy loop. The report on the saved file will explain that.
+            # The simulation has stopped at a limit, for example in a busy loop, so the game must end there. The report
+            # on the saved file will explain why.
             self.max_length_ns = max(0, simulation.reached_ns - NS_PER_MS)
 
     def _make_forecast(self, moves: list[Move], now_ns: int) -> None:
+        """Judge the game as if it ended at `now_ns`, and find the remedies with which its moves can be repeated."""
         if not moves or moves[0].time_ns > now_ns:
             return
         end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
@@ -176,10 +187,11 @@ class Simulated(Engine):
             self.forecast = forecast
 
     def _compare(self, label: str, moves: list[Move], now_ns: int) -> None:
+        """Simulate the moves without and with the remedy `label`, and open the comparison of the two runs."""
         end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
         remedy = remedies_of(self.game)[label]
         cured_plan = plan_with_remedy(self.game, remedy, end_ns, tables)
-        if cured_plan is None or not moves:  # The moves have changed since it was offered.
+        if cured_plan is None or not moves:  # The moves have changed since the remedy was offered.
             return
 
         start_ns = min(now_ns, moves[0].time_ns - 1)
@@ -204,7 +216,10 @@ class Simulated(Engine):
         )
 
     def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
-        """Simulate a whole run, and watch its data from a time on or only at its end. Return None if a move comes."""
+        """Simulate a whole run and judge it. Return None if the moves change or the game ends meanwhile.
+
+        The data of the nodes is recorded from `watch_from_ns` on. Without that time, only their final data is recorded.
+        """
         recorder = Recorder.in_memory()
         holdings = Holdings()
         status = self._status = RunStatus()
@@ -233,7 +248,11 @@ class Simulated(Engine):
             raise RunError(f"{error}\nthe game that has led to this is in {self.game.file}") from error
 
     def _is_wanted(self, moves: list[Move]) -> bool:
-        """Return whether these are still the moves. Ask after setting `_status`, or a move could miss that status."""
+        """Return whether the game goes on, and still has these moves.
+
+        Before a simulation, set `_status` first and call this afterwards. In the other order, a move between the two
+        would interrupt the old status, and the new simulation would run on with outdated moves.
+        """
         return moves is self.game.moves and not self.is_over
 
     def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, MoveTables]:
@@ -257,7 +276,8 @@ class Simulated(Engine):
     def advance(self) -> None:
         elapsed_s = min(MAX_FRAME_S, time.monotonic() - self.watched_s)
         newest = self._newest
-        # Without a move, a new simulation only reaches further, so the old one serves until it is overtaken.
+        # If the moves are unchanged, the newest simulation only repeats the shown simulation and then goes further. So
+        # switch to it only once it has caught up, or if the shown simulation cannot show the present.
         is_better = newest.reached_ns >= self._shown.reached_ns or not self._shown.shows(self.game.moves, self.now_ns)
         if is_better and newest.shows(self.game.moves, self.now_ns):
             self._shown = newest
@@ -310,6 +330,7 @@ class Simulated(Engine):
             raise MoveRefused("There is no move to undo.")
 
     def _show_side(self, remedy: str) -> None:
+        """Show the run with this remedy, or for "" the run as played. A new remedy is first simulated by `play`."""
         if self.comparison and remedy in ("", self.comparison.remedy):
             self.comparison.shows_remedy = bool(remedy)
         elif remedy in self.remedies:

@@ -72,7 +72,7 @@ class Conductor:
     _is_closed: bool = False
 
     async def start(self) -> None:
-        """Start and try the subject, then set time 0. Raises RunError if it does not work."""
+        """Start the subject, check with the preflight that it works, and set time 0. Raises RunError if it does not."""
         self.journal.activity.wait_for(self.deployment.recovery.describe_missing)
         await self.deployment.start()
         self.journal.activity.begin("preflight")
@@ -99,8 +99,11 @@ class Conductor:
     async def run_grace_period(self) -> None:
         """Let the workload run without faults, then stop it.
 
-        A node that is still starting at the end has had no time to recover. So the period begins again once it is up.
-        A user's program may take most of a short period to start, so there the period begins only after that.
+        A node that is still starting when the period ends has had no time to recover, so the period begins again once
+        the node is up.
+
+        A real program, which is a subject that cannot run in slow motion, may need most of a short period just to
+        start. For such a subject, we also wait for the restarts before the period begins.
         """
         self.journal.activity.begin("grace period")
         grace_ns = to_ns(self.plan.grace_s)
@@ -129,9 +132,12 @@ class Conductor:
             self.grace_end_ns = self.clock.now_ns()
 
     async def wait_for_end_state(self) -> None:
-        """Extend the grace period, by at most `recovery_timeout`, while a check of the state at its end is overdue.
+        """Extend the grace period until the system has reached the state that the checks expect at its end.
 
-        A pattern needs no such wait, because its grace period follows from its timeouts.
+        Some checks ask what the nodes have achieved by then, such as electing a leader. We run these checks on the
+        recording so far, again and again, until none reports anything as overdue or `recovery_timeout` has passed.
+
+        Only real programs need this wait, because the grace period of a pattern follows from its timeouts.
         """
         recovery = self.deployment.recovery
         expect = self.plan.experiment.expect
@@ -160,7 +166,7 @@ class Conductor:
         self.journal.close_history()
 
     async def wait_for_writes(self) -> None:
-        """Wait until all other operations succeed again, and report the nodes that never came back."""
+        """Wait until operations other than reads succeed again too, and report the nodes that never came back."""
         self.journal.activity.begin("last writes")
         await self.deployment.wait_for_writes()
         self.members.report_still_starting()

@@ -1,8 +1,11 @@
 """Decides from the outcomes that clients see whether a system has recovered from a fault.
 
-A *route* is one kind of operation through one node, such as writes through n2. The system has recovered when each route
-answers again, and each kind that succeeded before succeeds again. Both are needed, because a refusal is an answer too:
-a healthy node refuses a cas from the wrong value, but it must not refuse every cas.
+A *route* is one kind of operation through one node, such as writes through n2. An *answer* is a success or a *refusal*,
+which is a "no" that a healthy node gives too, for example to a compare-and-set (cas) from the wrong value. A timeout or
+any other error is a *failure*.
+
+The system has recovered when each route answers again, and each kind that succeeded before succeeds again. Answers
+alone are not enough, because a node that refuses every cas has not recovered.
 
 Some systems serve writes only at their leader. Nothing declares this, so `Health` infers it. Suppose that n1 served
 writes before the first fault, while n2 *rejected* them with an error of its own, such as "not the leader". After n1 has
@@ -27,7 +30,7 @@ from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
 MIN_ANSWERS = 2
-"""Answers that prove a route has recovered. A single one may be luck."""
+"""How many answers prove that a route has recovered. A single answer may be luck."""
 
 MAX_REFUSALS = 5
 """After this many refusals in a row, such as conflicts, an operation must show again that it can succeed."""
@@ -43,9 +46,12 @@ class MustServe(Enum):
 
     EVERY_NODE = auto()
     EVERY_NODE_OR_LEADER = auto()
-    """Each kind of operation works through every node, or through one while all others refuse it for certain."""
+    """Each kind of operation works through every node, or through one while the others reject it with a `fail`."""
     AS_BEFORE = auto()
-    """For a program that declares nothing: only what the run has shown to work. Any error may be a follower's."""
+    """Only what has worked during the run must work again. This is for a program that declares nothing.
+
+    We do not know the errors of such a program, so any error that a node returns may mean "not the leader".
+    """
 
 
 class Route(NamedTuple):
@@ -59,7 +65,7 @@ class RouteState(msgspec.Struct):
     """What clients have seen of a route."""
 
     answer_count: int = 0
-    """Answers since the last fault, and since the last operation of the workload that got none."""
+    """How many answers the route has given. A fault resets the count, and so does a failure outside of probing."""
     failure: Operation | None = None
     """The last operation, if it got no answer."""
     has_served: bool = False
@@ -83,7 +89,7 @@ class RouteState(msgspec.Struct):
 
 
 class Successes(msgspec.Struct):
-    """Whether one kind of operation succeeds: at one node, or with `MustServe.AS_BEFORE` at any."""
+    """Tracks whether one kind of operation succeeds at one node. With `MustServe.AS_BEFORE`, all nodes count as one."""
 
     has_succeeded: bool = False
     has_succeeded_since_fault: bool = False
@@ -94,8 +100,9 @@ class Successes(msgspec.Struct):
 class Health:
     """The state of every route.
 
-    A node that `is_removed` from its cluster need not serve, and others are read in its place. One that `is_damaged`
-    need not serve either, but the final reads still ask it, because its answers must be right.
+    A node that `is_removed` from its cluster need not serve, and the final reads ask another node in its place. A node
+    `is_damaged` if a fault has damaged one of its files. It need not serve either, but the final reads still ask it,
+    because any answer that it does give must be right.
     """
 
     def __init__(
@@ -114,11 +121,14 @@ class Health:
         self._serving = serving
         self._is_removed = is_removed
         self._is_damaged = is_damaged
-        self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
-        self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
+        # Each (kind of operation, key) that has ever got an answer.
+        self._answered_keys: set[tuple[str, Key]] = set()
+        # The last operation on each route and key, if it failed. The oldest failure comes first.
+        self._key_failures: dict[tuple[Route, Key], Operation] = {}
         self._failing_since_ns: dict[tuple[Route, Key], int] = {}  # The first failure after the last answer.
         self._successes: defaultdict[Route, Successes] = defaultdict(Successes)
-        # By kind of operation, from before the first fault:
+        # What we learn before the first fault: which node last answered each kind of operation, and which kinds two
+        # nodes have served side by side.
         self._last_serving_node: dict[str, str] = {}
         self._served_by_two_at_once: set[str] = set()
 
@@ -134,7 +144,11 @@ class Health:
             state.missed_rounds = 0
 
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
-        """Note how an operation ended at this node. One that moves ends once at each node that it visits."""
+        """Note how an operation ended at this node.
+
+        If a node cannot serve an operation, the client may move it to another node. This method is then called once for
+        each node that the operation visits.
+        """
         kind = self._workload.kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
@@ -157,7 +171,7 @@ class Health:
     def failing_keys(self, since_ns: int) -> list[tuple[Route, Key]]:
         """Return the keys that must work again on a route, and have only failed there since this time.
 
-        Those that have waited longest for a probe come first.
+        The keys that have waited longest for a probe come first.
         """
         failing = []
         for route, key in self._key_failures:
@@ -180,7 +194,11 @@ class Health:
         return sorted({route.node for route, state in self.routes.items() if state.answer_count})
 
     def must_succeed_again(self, route: Route) -> bool:
-        """Return whether a route's operation used to succeed, but not since the last fault or many refusals."""
+        """Return whether this route must still show a success, and not merely answers.
+
+        We ask that only of an operation that has succeeded before. Its last success no longer counts after a fault, or
+        after `MAX_REFUSALS` refusals in a row.
+        """
         successes = self._successes_of(route)
         if not successes.has_succeeded:
             return False
@@ -192,7 +210,12 @@ class Health:
         return state.answer_count > 0 and state.failure is None and self.must_succeed_again(route)
 
     def must_serve(self, route: Route) -> bool:
-        """Return whether to wait for a route: its kind can be expected, and no leader serves it instead."""
+        """Return whether this route must work before the system counts as recovered.
+
+        A kind of operation must work if the subject promises it, or if any node has ever answered it. A subject that
+        declares which nodes serve promises every kind, except those that fail with "not-supported". Unless every node
+        must serve, a follower may leave the operation to its leader.
+        """
         if self._is_removed(route.node) or self._is_damaged(route.node):
             return False
         is_promised = self._serving != MustServe.AS_BEFORE and self.routes[route].error_name != "not-supported"
@@ -202,7 +225,7 @@ class Health:
         return (is_promised or was_ever_served) and not self._leader_instead_of(route)
 
     def describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
-        """Return how these routes fail, without those on which nothing was seen to fail."""
+        """Describe the last failure or refusal on each of these routes. A route that has neither is left out."""
         failures = []
         for route in sorted(routes):
             outcome = self.routes[route].failure
@@ -279,13 +302,17 @@ class Health:
     # Inferring leaders.
 
     def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
-        """Return the routes through which a new leader might serve the kinds that fail on these routes."""
+        """Return the routes through which a new leader might serve the kinds that fail on these routes.
+
+        These are the routes of the same kinds, through any node, whose `answer_count` is still 0.
+        """
         if self._serving == MustServe.EVERY_NODE:
             return []
         failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
         kinds = dict.fromkeys(route.kind for route in failing_routes)
         candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
-        # A node that has answered since the last fault may have stepped down, and would look like a second leader.
+        # If a node rejects a kind as a follower would, we probe even the nodes that have answered. Such a node may have
+        # stepped down since its answer, and would otherwise look like a second leader.
         rejected_kinds = {route.kind for route in failing_routes if self._may_be_follower(route)}
         return [route for route in candidates if not self.routes[route].answer_count or route.kind in rejected_kinds]
 
@@ -312,7 +339,10 @@ class Health:
         )
 
     def _leader_instead_of(self, route: Route) -> str | None:
-        """Return the one node that serves what this node rejects, unless several nodes used to serve it."""
+        """Return the leader that serves the operations which this route's node rejects, or None if there is none.
+
+        A node counts as the leader if it is the only node that now answers this kind of operation.
+        """
         peers = self._states_by_node(route.kind)
         if not self._may_be_follower(route):
             return None

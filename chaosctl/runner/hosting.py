@@ -30,7 +30,7 @@ from chaosctl.support.units import NS_PER_S
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
 LONG_RUN_NS = 60 * NS_PER_S
-"""After a shorter simulation, a full garbage collection is not worth its time."""
+"""After a simulation of at least this length, we collect all garbage. After a shorter one, that is not worthwhile."""
 
 Main = Callable[[Conductor], Awaitable[None]]
 """Takes a run through its phases, as `run.conduct` does."""
@@ -42,7 +42,10 @@ MAX_EVENTS_PER_REQUEST = 50
 """Simulated events per node that a request may cause; the patterns need up to 15."""
 
 MIN_ANSWER_TIME_S = 0.005
-"""A closed loop sends each request after the last answer. We assume that this takes at least so long."""
+"""The shortest time that we assume a request to take.
+
+It bounds the rate of a closed loop, in which a client sends its next request as soon as it has an answer.
+"""
 
 MAX_EVENTS_PER_S = NS_PER_S
 """The virtual clock cannot count more than one event per nanosecond."""
@@ -62,7 +65,8 @@ def host_on_processes(
     # `supervisor` and `deploy` come from the `with` below, which must surround `trio.run`.
     async def root_task() -> None:
         with interrupts.cancellable():
-            # In a search, the nodes are adapters that mostly sleep, and every message passes the runner.
+            # In the search of an application, we save the cost of watching the nodes for CPU stalls. They are adapters
+            # that mostly sleep, and every message passes the runner, whose own delays are still measured.
             runtime = Processes(
                 supervisor,
                 slowdown=folder.slowdown,

@@ -17,7 +17,7 @@ class RunResult(msgspec.Struct, frozen=True):
     """The recording, metrics and verdict of a run."""
 
     folder: Path | None
-    """None for a run in memory."""
+    """Where the run was written. None for a run in memory."""
     plan: Plan
     recording: Recording
     metrics: RunMetrics
@@ -43,12 +43,12 @@ class SavedRun(msgspec.Struct, frozen=True):
 
 
 class Failed(msgspec.Struct, frozen=True, tag=True):
-    """Why a run could not finish, as its process tells the one that has started it."""
+    """The error that has ended a run, in a form that the run's process can send to the process that started it."""
 
     error: str
     exit_code: int = RunError.exit_code
     override: str = ""
-    """That of a `NeedsSetting`."""
+    """If the error is a `NeedsSetting`, the argument of `--set` with which the run could start again. Otherwise ""."""
 
     @property
     def first_line(self) -> str:

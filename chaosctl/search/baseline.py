@@ -58,12 +58,12 @@ class Baseline(msgspec.Struct, kw_only=True):
 
     format: int
     experiment: str
-    """As TOML."""
+    """The experiment that was measured, as TOML."""
     seeds: list[SeedVerdict]
     metrics: dict[str, list[float | None]]
     """For each `MetricKey` as text, the value of each seed. None where a seed has no value."""
     upper_bounds: dict[str, float] = {}
-    """For the times that have bounds, the median of the upper ones."""
+    """For each metric whose time is known only between two bounds, the median of the seeds' upper bounds."""
 
     def sample(self, name: str, seed_count: int) -> Sample:
         """Return the values of a metric in the first seeds."""
@@ -118,7 +118,8 @@ def from_results(experiment_toml: str, results: Sequence[SeedResult | JobFailure
 
 
 def _as_measured(experiment: Experiment) -> Experiment:
-    # `highlight` is for reports, but it also makes a run measure the user's own metrics. Only those stay in it.
+    """Return the experiment without its seed, and without the keys that only affect reports."""
+    # `highlight` also makes a run measure the user's own metrics, so these metrics must stay in it.
     return experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
 
 

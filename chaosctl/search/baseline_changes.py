@@ -10,11 +10,13 @@ may be chance, and counts only if it is statistically significant. `alpha` is th
 
 A metric can get worse in three ways:
 
-- Its median moves in the wrong direction, by more than the tolerance, and beyond the baseline's upper bound.
+- Its median moves in the wrong direction by more than the tolerance. If the baseline knows a time only roughly, the
+  median must also exceed the upper bound of that time.
 - Most seeds no longer have a value.
 - More seeds have only a *lower bound*, such as the length of an outage that had not ended when the run did.
 
-Counts of internal work, such as messages, harm no client. So they can be worse only if the file names them.
+Counts of internal work, such as messages, harm no client. So they count as regressions only if the experiment names
+them: in `highlight`, in a threshold, or as the price of its pattern.
 """
 
 import math
@@ -47,15 +49,17 @@ IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folde
 """Keys of an experiment that do not affect a baseline's runs."""
 
 COMPARABLE_KEYS = ("system", "expect")
+"""The tables that the user may edit, and still compare the result with the baseline."""
 
 DEFAULT_TOLERANCE = 0.05
-"""How much worse a median may get, relative to the baseline. Of an availability, the share that fails counts.
+"""How much worse a median may get, as a fraction of its value in the baseline.
 
-A latency of 200 ms may rise to 210 ms. An availability of 80 % may fall to 79 %, and one of 100 % only by chance.
+So a latency of 200 ms may rise to 210 ms. For an availability, the fraction applies to the share of operations that
+fail: 80 % may fall to 79 %, and from 100 %, every significant drop is a regression.
 """
 
 ANSWERS = ("verdict", *HARM, "downtime", "availability")
-"""What a reader wants to know first, in that order."""
+"""The changes that a reader cares about most, in the order in which they are listed."""
 
 EPSILON = 1e-9
 """Keeps a rounding error from pushing a change beyond the tolerance."""
@@ -106,10 +110,11 @@ def measure_changes(
 
 
 def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
-    """Yield each key that has another value now.
+    """Yield each key whose value has changed since the baseline, and say whether the runs can still be compared.
 
-    A default that follows the system is part of its change: longer timeouts bring a longer grace period. But another
-    kind of workload or another rate sends other operations, whoever chose it.
+    They can be compared if the key is in `COMPARABLE_KEYS`. They can also be compared if only a default has changed,
+    because that is a consequence of the new system: longer timeouts bring a longer grace period. The exceptions are the
+    kind and the rate of the workload. Even if only their defaults have changed, clients send other operations.
     """
     written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
     chosen = written | {("workload", "kind"), ("workload", "rate")}
@@ -154,7 +159,10 @@ def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple
 def find_changes(
     before: Baseline, now: Baseline, tolerance: float | None, named: Collection[str] = ()
 ) -> list[BaselineChange]:
-    """Compare two baselines over the seeds of `now`. Regressions come first, then by `_importance` and size."""
+    """Compare two baselines over the seeds of `now`. Regressions come first, then by `_importance` and size.
+
+    `named` has the metrics that the experiment names. These can regress even if they count internal work.
+    """
     if tolerance is None:
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
@@ -198,7 +206,11 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
 
 
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
-    """Return how a metric changed, or None if every seed has the same value as before."""
+    """Return how a metric changed, or None if every seed has the same value as before.
+
+    This tests the three ways to get worse from the module's docstring: first lost values, then the medians, and last
+    the lower bounds.
+    """
     metric, phase, slices = MetricKey.parse(name)
     old = before.sample(name, len(now.seeds))
     new = now.sample(name, len(now.seeds))
@@ -226,12 +238,14 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
 
     change = _judge_medians(change, old, new, tolerance, alpha)
     if change.is_worse and load_metric(metric).better == "lower":
-        # An outage that now ends after 2 s is no worse than one that had lasted "at least 1 s".
+        # An outage that now ends after 2 s is no worse than an outage that had lasted "at least 1 s". So where an old
+        # lower bound has become an exact value, we raise the old value to the new one, and judge again.
         ended = (old_bounds - new_bounds) & new.keys()
         old_at_most = {seed: max(value, new[seed]) if seed in ended else value for seed, value in old.items()}
         is_still_worse = _judge_medians(replace(change, is_worse=False), old_at_most, new, tolerance, alpha).is_worse
         change = replace(change, is_worse=is_still_worse)
-    if change.is_worse or load_metric(metric).better == "higher":  # Then a lower bound cannot hide anything worse.
+    # If higher is better, the true value behind a lower bound can only be better still.
+    if change.is_worse or load_metric(metric).better == "higher":
         return change
     return _judge_lower_bounds(change, old_bounds, new_bounds, alpha)
 
@@ -268,9 +282,10 @@ def _judge_lost_values(change: BaselineChange, old: Sample, new: Sample, alpha: 
 
 
 def _judge_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:
-    """Keep a change from looking harmless if, in the seeds `new`, its value is only a lower bound.
+    """Mark a change as worse if significantly more seeds than before have only a lower bound.
 
-    An outage that never ended may measure less than one that did. So it is worse if significantly more seeds have one.
+    `old` and `new` are the seeds with a lower bound, in the baseline and now. The medians could miss this regression,
+    because an outage that the end of the run has cut off may measure less than an outage that ended.
     """
     if not new:
         return change

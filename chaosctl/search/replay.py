@@ -3,9 +3,12 @@
 A simulation depends only on its experiment, its seed and the code. So a difference means that the code has changed,
 which the versions in run.json show, or that the run is not deterministic.
 
-To expose the latter, the run is repeated three times: in this process; in a new one, where sets have another order and
-objects other addresses; and here again, where the first run may have left something behind. The repetitions also log
-each random choice, because the first that differs points to the cause. madsim checks determinism in a similar way.
+To expose nondeterminism, we repeat the run three times. The first repetition runs in this process. The second runs in a
+new process, where sets have another order and objects other addresses. The third runs here again, where the first may
+have left some state behind.
+
+The repetitions also log each random choice, because the first choice that differs points to the cause. madsim checks
+determinism in a similar way.
 """
 
 import json
@@ -40,10 +43,10 @@ from chaosctl.search.verify.scope import BoundedSystem
 from chaosctl.support.errors import BadInput, RunError
 
 COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
-"""The files that depend only on experiment, seed and code. If several diverge at the same time, the first one wins."""
+"""The files that depend only on experiment, seed and code. If several diverge at once, we report the first listed."""
 
 DRAWS_FILE = "random choices"
-"""Only a repetition has it. Each line is a drawn number with its purpose."""
+"""The file in which a repetition logs each random number with its purpose. The recorded run has no such file."""
 
 
 @dataclass(frozen=True)
@@ -110,7 +113,8 @@ def _repeat(folder: Path, results: Path) -> Path:
             new_folder, _ = write_run(BoundedSystem(plan), plan.seed, read_steps(folder, plan.subject.nodes), results)
         else:
             replayed = run_in_simulation(plan, results).without_rows()
-            if replayed.interrupted:  # The missing rest is no divergence.
+            # The files of an interrupted repetition end early, which must not be reported as a divergence.
+            if replayed.interrupted:
                 raise KeyboardInterrupt
             new_folder = replayed.folder
     draws.rename(new_folder / DRAWS_FILE)
@@ -122,7 +126,7 @@ def _logging_draws(log: TextIO) -> Iterator[None]:
     """Make the random generators that are created in this context write their draws to `log`."""
 
     class LoggingRandom(Random):
-        """All other methods of `Random` call one of these two."""
+        """Logs every draw. All other ways to draw call `random` or `getrandbits`, so we override only these two."""
 
         def __init__(self, purpose: str, seed: int) -> None:
             super().__init__(seed)

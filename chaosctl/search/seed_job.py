@@ -45,17 +45,21 @@ class SeedJob:
     """One seed of an experiment."""
 
     experiment_toml: str
-    """Text is cheaper to send than the model, and a worker parses it only once."""
+    """The experiment as TOML. Text is cheaper to send than the model, and a worker parses it only once."""
     seed: int
     swarm: bool = False
     """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
     fixed_keys: tuple[str, ...] = ()
-    """See `draw_experiment`."""
+    """The keys that the user has set, and for which a swarm must not pick values of its own. See `draw_experiment`."""
     schedule: Schedule | None = None
-    """The placed faults that replace those of the experiment. Empty for a run without faults."""
+    """Faults at exact places, such as one dropped message, which replace the experiment's faults (`schedules.py`).
+
+    An empty schedule gives a run without faults. None replaces nothing.
+    """
 
     @property
     def has_chosen_faults(self) -> bool:
+        """Whether chaosctl has chosen the faults of this run, as it does in `explore`."""
         return self.swarm or self.schedule is not None
 
 
@@ -79,7 +83,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
     lower_bounds: tuple[str, ...] = ()
     """The keys of `metrics` whose true value may be higher, such as the length of an outage that never ended."""
     upper_bounds: dict[str, float] = {}
-    """For the times in `metrics` that the operations show only roughly, the most that they may have been."""
+    """The upper bound of each time in `metrics` that the operations show only roughly."""
     is_disturbed: bool = False
     """Whether a busy machine changed the metrics."""
     is_complete: bool = True
@@ -88,10 +92,10 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """By kind, the number of occurrences that had an effect."""
     leader_changes: int = 0
     missed: dict[str, list[str]] = {}
-    """In a swarm, those of `Subject.steps` that did not occur."""
+    """The subject's "messages", "events" and "points" that did not occur in this run. Only `explore` fills this in."""
     simulated_s: float = 0.0
     folder: str = msgspec.field(default="", name="run")
-    """Empty for a simulation, which writes no files."""
+    """Where the run was written. Empty for a simulation, which writes no files."""
     chosen_faults: str = ""
     """In the search of a service, what the run has tried, such as "the default plan"."""
     details: list[str] = []
@@ -129,7 +133,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
 
 
 def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:
-    """Return the median of a time's upper bounds, or 0 for a value without bounds."""
+    """Return the median of the seeds' upper bounds for the metric `key`, or 0 if no seed has an upper bound."""
     bounds = [result.upper_bounds[key] for result in results if key in result.upper_bounds]
     return median(bounds) if bounds else 0
 
@@ -204,7 +208,8 @@ def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
     reports_coverage = job.has_chosen_faults and recording.info.setup.is_simulated
     missed = _missed_steps(run.plan.subject, event_counts) if reports_coverage else {}
-    if "system.pattern" in (*job.fixed_keys, *run.plan.experiment.swarm):  # Other seeds have another pattern.
+    # If the pattern itself may differ between seeds, keep what each pattern has missed apart.
+    if "system.pattern" in (*job.fixed_keys, *run.plan.experiment.swarm):
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
     if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:

@@ -9,6 +9,10 @@ nothing. A sweep tolerates a few of those, but never a suspected seed.
 
 `sweep` runs the seeds and returns a `Sweep`, which decides the exit code. `as_document` turns that into JSON.
 `explore` fills the same `Sweep` with runs whose faults chaosctl has chosen.
+
+`explore` has two kinds of runs. In a *swarm*, each seed draws random faults of its own. A *single fault* is a run with
+one fault at an exact place, which its `schedule` names. The `schedule` of a seed is None, and an empty `schedule`
+stands for a run without faults.
 """
 
 import math
@@ -59,7 +63,11 @@ MAX_UNKNOWN_SHARE = 0.05
 """If a larger share of the seeds is unknown, the sweep is unknown too."""
 
 MAX_UNKNOWN_SHARE_OF_SWARM = 0.4
-"""A storm may leave a check nothing to look at: no write may succeed, or no request may reach a minority."""
+"""The share of unknown seeds that a swarm tolerates.
+
+It is higher, because many random faults may leave a check nothing to look at: no write may succeed, or no request may
+reach a minority.
+"""
 
 MAX_WORKER_CRASHES = 3
 """A sweep is aborted once this many seeds, and at least half of all, have crashed their worker."""
@@ -110,7 +118,7 @@ class Sweep:
     single_fault_count: int = 0
     """How many single faults there are, tried or not."""
     is_series: bool = False
-    """Whether each unknown result is that of a second attempt."""
+    """Whether this is the search of a service (`services/series.py`), which gives each unknown run a second attempt."""
     notes: list[str] = field(default_factory=list)
     """Sentences for the report, on what was not tried or not checked."""
 
@@ -123,16 +131,21 @@ class Sweep:
             self.is_interrupted = True
 
     def ends_at(self, result: SeedResult | JobFailure) -> bool:
-        """Return whether the sweep stops here. A search for an expected failure goes on past any other failure."""
+        """Return whether the sweep stops after this result.
+
+        A plain sweep stops at a failure only with `until_fail`. `explore` stops at its first failure, but if the
+        experiment expects a certain failure, it goes on until it finds that failure.
+        """
         if self.options.swarm and isinstance(result, SeedResult) and result.verdict == "fail":
             return result.as_expected or self.experiment.expect.verdict != "fail"
         return self.options.until_fail and _is_failure(result)
 
     @property
     def deciding_results(self) -> list[SeedResult]:
-        """The runs among which the unknown ones are counted: the seeds or, if there are none, the single faults.
+        """The results from which we compute the share of unknown verdicts.
 
-        Counted together, thousands of quick single faults would hide that no seed had a verdict.
+        These are the seeds, or the single faults if no seeds were asked for. If we counted both together, thousands of
+        quick single faults could hide that no seed had a verdict.
         """
         if self.options.count == 0:
             return [result for result in self.results if result.schedule]
@@ -164,7 +177,7 @@ class Sweep:
 
     @property
     def suspected_seeds(self) -> list[int]:
-        """The seeds with a finding that was neither cleared nor confirmed."""
+        """The seeds in which a check found something wrong that the run could not prove."""
         return [result.seed for result in self.results if result.is_suspected]
 
     @property
@@ -185,7 +198,8 @@ class Sweep:
     def rate_bound(self) -> float | None:
         """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected.
 
-        A swarm has none. It would describe chaosctl's random faults, and read like a promise about the protocol.
+        A swarm gets no bound. The number would describe chaosctl's random faults, but read like a promise about the
+        protocol.
         """
         passes = len(self.with_verdict("pass"))
         if self.options.swarm or self.has_failed or self.suspected_seeds or passes == 0:
@@ -300,7 +314,8 @@ class SeedsLog:
             lines = self._path.read_bytes().splitlines(keepends=True)
         except OSError:
             return []  # The log only saves time. If its path is unusable, writing reports that.
-        results = {}  # Two equal sweeps in parallel both log each one.
+        # Keep one result per run, because two equal sweeps in parallel log each run twice.
+        results = {}
         for line in lines:
             with suppress(msgspec.DecodeError, UnicodeDecodeError):
                 digest, result = msgspec.json.decode(line, type=tuple[str, SeedResult])
@@ -333,14 +348,14 @@ def sweep(
 
 
 TURN_S = 5.0
-"""For so long the workers get only single faults, and then only seeds."""
+"""The length of a turn. In `explore`, the workers alternate between a turn of single faults and a turn of seeds."""
 
 MIN_TURNS = 4
 """A short time limit shortens the turns, so that this many fit."""
 
 
 class SweepRunner:
-    """Gives jobs to the workers and adds their results to `state`. It takes from the log what has run before."""
+    """Gives jobs to the workers and adds their results to `state`. Simulations in the log are not run again."""
 
     def __init__(
         self, state: Sweep, workers: JobRunner[SeedJob, SeedResult], results: Path, progress: Callable[[Sweep], None]
@@ -420,7 +435,10 @@ def seed_jobs(experiment: Experiment, options: SweepOptions) -> Iterator[SeedJob
 
 
 def _in_turns(turn_s: float, *sources: Iterator[SeedJob]) -> Iterator[SeedJob]:
-    """Yield the jobs of each source for `turn_s` in turn. Workers ask when they are free, so this shares their time."""
+    """Yield jobs from one source for `turn_s` seconds, then from the next, and so on until all are exhausted.
+
+    A worker asks for a job whenever it is free, so this divides the workers' time among the sources.
+    """
     waiting = deque(sources)
     while waiting:
         source = waiting.popleft()
@@ -571,7 +589,11 @@ def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
 
 
 def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
-    """Return the quantiles of one value, and of its `upper_bounds`. `at_least` names those that are lower bounds."""
+    """Return the quantiles of one metric over the seeds.
+
+    Some seeds may have only a lower bound, and `at_least` then lists the quantiles whose true value may be higher. If
+    seeds have upper bounds, `upper_bounds` gives the quantiles of these bounds.
+    """
     values, highest_possible, upper_bounds = [], [], []
     for result in results:
         if name not in result.metrics:

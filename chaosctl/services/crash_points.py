@@ -3,11 +3,20 @@
 Storage bugs hide in the milliseconds between two calls, such as the rename of a snapshot and the trimming of a log, so
 random crashes miss them. See T. S. Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014).
 
-1. A *survey* only watches the nodes: under load, in each action, in a clean stop, and in the recovery from a crash.
-2. Each step that it has seen has two points, and each point gets a *trial*: the faults that led to it, and a crash.
-3. Trials are watched too, so a step that only a certain crash brings about gets trials of its own.
+A *file step* is one such call, for example "rename draft to snapshot". It has two *points*, one on each *side*: "pre"
+is just before the call, and "post" just after it (node/file_points.py). The search has three parts:
 
-A trial is an ordinary step of a file (`deployment/point_step.py`). This module runs nothing, and only reads recordings.
+1. A *survey* only watches the nodes: under load, in each action, in a clean stop, and in the recovery from a crash.
+2. Each point that the survey has seen gets a *trial*. The trial repeats the *lead-up*, which is the action and the
+   crashes that came before the point, and then crashes the node there. It is a *hit* if the node reaches the point
+   again, and otherwise a *miss*.
+3. Trials are watched too, so a file step that only a certain crash brings about gets trials of its own.
+
+The crash is a kill or a power cut. In a trial with the *sole copy*, other replicas are kept down, so that they cannot
+repair what the crashed node loses.
+
+Each trial becomes one step of a stepwise experiment, which `deployment/point_step.py` runs. This module runs nothing,
+and only reads recordings.
 """
 
 import os
@@ -36,7 +45,11 @@ from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, roun
 from chaosctl.support.text import abbreviate, plural
 
 TRIALS_PER_RUN = 10
-"""Checks judge a run only at its end, and each crash adds indeterminate operations, which can explain away a loss."""
+"""The most trials in one run.
+
+Runs are short because checks judge a run only at its end, and because each crash adds indeterminate operations, which
+can explain away a loss.
+"""
 
 MAX_FIRST_TRIALS = 150
 """Without `--time`, the search ends after so many trials, however many files a program has."""
@@ -50,10 +63,10 @@ MAX_NTH = 8
 """A trial crashes the node at the `nth` pass of its point, which is drawn from 1 up to this limit."""
 
 DOWN_S = 0.05
-"""The node is back before the others miss it."""
+"""How long a crashed node stays down. This is so short that the node is back before the others notice."""
 
 MIN_FAMILY = 6
-"""So many names of one length in one folder are made up by the program, and count as one."""
+"""If this many file names have the same length and depth, `FileNames` takes them for generated names."""
 
 ANY_MOMENT = ""
 CLEAN_STOP = "SIGTERM"
@@ -61,18 +74,21 @@ CLEAN_STOP = "SIGTERM"
 
 
 class PlannedCrash(NamedTuple):
-    """One step of a run. It does the action, if it has one, and then crashes its target at each of the points."""
+    """The plan of a trial or of its lead-up: perhaps an action, and then a crash of the target at each point."""
 
     target: str
     action: str = ""
     points: tuple[str, ...] = ()
-    """The last one is what it tests. An earlier one may be `ANY_MOMENT` or `CLEAN_STOP`."""
+    """The points at which the target crashes, in order.
+
+    A trial tests the last point. The earlier ones are its lead-up, and may be `ANY_MOMENT` or `CLEAN_STOP`.
+    """
     is_power_cut: bool = False
     sole_copy: bool = False
     nth: int = 1
 
     def faults(self, number: int) -> list[Fault]:
-        """Return its faults as the step with this number, from 1."""
+        """Return the faults of this trial. `number` is the trial's position in its run, counted from 1."""
         at_s = FIRST_FAULT_AT_S + (number - 1) * (GAP_S + DOWN_S)
         shared = {"target": self.target, "at": rounded(at_s), "adaptive": True}
         faults: list[Fault] = [Operator(name=f"action-{number}", command=self.action)] if self.action else []
@@ -99,7 +115,11 @@ def faults_of(trials: Iterable[PlannedCrash]) -> list[Fault]:
 
 
 class TrialOrder(IntEnum):
-    """The order of the trials. Each bug that we know of lay beside a change of a name or a length."""
+    """The groups in which cases are tried, the earliest first. A search without `--time` tries only `FIRST`.
+
+    Each bug that we know of lay beside a call that changes the name or the length of a file. So plain writes and syncs,
+    which form the group `CONTENT`, come last.
+    """
 
     FIRST = 0
     SOLE_COPY = 1
@@ -108,13 +128,17 @@ class TrialOrder(IntEnum):
 
 
 class CrashPoint(NamedTuple):
-    """A distinct moment in the work of a service. An action may take the same step as the load, by other code."""
+    """A distinct moment in the work of a service, at which a trial can crash it."""
 
     service: str
     step: FileStep
-    """With wildcards."""
+    """The file step, with wildcards in place of the generated parts of its names."""
     side: str
     action: str
+    """The action in which the service takes the step, or "".
+
+    An action may take the same step as the load does, but through other code, so that counts as another point.
+    """
 
     @property
     def name(self) -> str:
@@ -127,7 +151,7 @@ class CrashPoint(NamedTuple):
 
     @property
     def follows_removal(self) -> bool:
-        """Whether old data has just gone, so that all depends on what has taken its place."""
+        """Whether this point is just after a call that discards old data, so that a recovery needs its replacement."""
         return self.side == "post" and self.step.call in ("truncate", "rename", "unlink")
 
 
@@ -153,17 +177,22 @@ class PointSearch:
     experiment: ServiceExperiment
     random: Random
     is_thorough: bool
-    """Whether it goes on after the first trials, for as long as it is asked."""
+    """Whether the search has `--time`. It then tries all cases, and repeats them for as long as it is asked."""
     max_trials: int | None = None
     trial_count: int = 0
     _observations: list[_Observation] = field(default_factory=list)
     _unseen_writes: set[tuple[str, str]] = field(default_factory=set)
+    """The mechanism, such as "mmap", and the path of each way of writing that has no points."""
     _hits: Counter[CrashCase] = field(default_factory=Counter)
     _misses: Counter[CrashCase] = field(default_factory=Counter)
     _can_cut_power: bool = True
 
     def survey(self) -> list[PlannedCrash]:
-        """Return the first run. It does all twice, at both ends of a cluster, to show which names are made up."""
+        """Return the steps of the first run, which only watches the nodes.
+
+        Each action, crash and stop happens twice, normally at the first and at the last node of a service. The
+        repetition shows which file names are generated.
+        """
         system = self.experiment.system
         trials = []
         for name in watched_services(system):
@@ -196,7 +225,10 @@ class PointSearch:
         return {case: self._trial(case, observations[case.point]) for case in needs_fresh[:1] + others}
 
     def learn(self, recording: Recording, cases: Sequence[CrashCase] = ()) -> list[int]:
-        """Note what a run has seen, and which of its cases it has hit. Return their numbers, from 1."""
+        """Note the file steps that a run has seen, and whether each of its `cases` was a hit or a miss.
+
+        Return the numbers of the trials that were hits, counted from 1.
+        """
         self._observations += _observations_of(recording)
         self._unseen_writes |= {(each.mechanism, each.path) for each in events_of(recording, WritesUnseen)}
         applied = {row.name: row.fault for row in recording.faults if row.phase == "applied"}
@@ -208,7 +240,8 @@ class PointSearch:
                 self._misses[case] += 1
                 continue
             hit_numbers.append(end.number)
-            if case.is_power_cut and crash.disk != POWER_CUT:  # The run has put a kill in its place.
+            # A run that cannot cut the power kills the node instead.
+            if case.is_power_cut and crash.disk != POWER_CUT:
                 self._can_cut_power = False
             self._hits[case._replace(is_power_cut=case.is_power_cut and self._can_cut_power)] += 1
         return hit_numbers
@@ -235,7 +268,11 @@ class PointSearch:
         return min(TRIALS_PER_RUN, max(0, limit - self.trial_count))
 
     def _observations_by_point(self) -> dict[CrashPoint, list[_Observation]]:
-        """Return each point with its observations. The one that took the fewest faults to bring about is first."""
+        """Return all known points, each with the observations of its file step.
+
+        Steps that differ only in generated names share their points. In each list, the observation with the simplest
+        lead-up comes first.
+        """
         system = self.experiment.system
         service_by_node: dict[str, str] = {}
         for service in watched_services(system):
@@ -255,7 +292,8 @@ class PointSearch:
                 point = CrashPoint(service_by_node[event.node], names.general(event.step), side, action)
                 by_point[point].append(observation)
 
-        # After a crash, a node takes the steps of the load and of an action again. That makes no new points.
+        # After a crash, a node repeats steps that it also takes under load or in an action. Such a step has its points
+        # already, so drop the duplicates that were seen only after a crash.
         only_after_crash = {point for point, seen in by_point.items() if seen[0].lead_up.points}
         steps_without_crash = {point.step for point in by_point.keys() - only_after_crash}
         for point in only_after_crash:
@@ -264,6 +302,10 @@ class PointSearch:
         return dict(by_point)
 
     def _sides_of(self, step: FileStep) -> tuple[str, ...]:
+        """Return the sides of a step at which a crash can come.
+
+        A "tear" is a sync of which a power cut keeps only a part. So it needs a power cut, just before the call.
+        """
         if step.call != "tear":
             return "pre", "post"
         return () if self._why_no_power_cuts() else ("pre",)
@@ -273,12 +315,16 @@ class PointSearch:
         for point in points:
             sole_copy_choices = [False, True] if point.service == self._replicated_service else [False]
             for is_power_cut, sole_copy in product(power_cut_choices, sole_copy_choices):
-                if is_power_cut or point.step.call not in ("sync", "tear"):  # To a kill, a sync makes no difference.
+                # A kill loses no unsynced data, so only a power cut is worth trying at a sync.
+                if is_power_cut or point.step.call not in ("sync", "tear"):
                     yield CrashCase(point, is_power_cut, sole_copy)
 
     @cached_property
     def _replicated_service(self) -> str:
-        """The service whose nodes can get the sole copy, or "". With an even number, two majorities share two nodes."""
+        """The name of the service that gets trials with the sole copy, or "" if there is none.
+
+        Such a trial needs two majorities that share only the crashed node, so the number of nodes must be odd.
+        """
         peers = failover_peers(self.experiment)
         for name, nodes in self.experiment.system.replicas().items():
             if tuple(nodes) == peers and len(peers) % 2 == 1:
@@ -311,12 +357,13 @@ class PointSearch:
         return 2 if case.point.follows_removal and case.point.service != self._replicated_service else 1
 
     def _attempts(self, case: CrashCase) -> int:
-        """Return how often a case was tried. It is 0 until a hit, so that a missed case keeps its turn."""
+        """Return how often a case was tried, or 0 if it was never hit, so that a miss does not cost it its turn."""
         if not self._hits[case]:
             return 0
         return self._hits[case] + self._misses[case]
 
     def _needs_fresh_cluster(self, case: CrashCase, observations: list[_Observation]) -> bool:
+        """Return whether the point may come only once in a cluster's life: it was missed, or no node repeated it."""
         simplest = observations[0].lead_up
         if simplest.points or simplest.action:  # The trial itself brings the step about.
             return False
@@ -402,6 +449,7 @@ class PointSearch:
 
     def _by_file(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""
+        # The calls by file, and then by occasion, such as "in the recovery: ". The occasion of the load is "".
         files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         has_services = len(self.experiment.system.services) > 1
         for point in sorted(points, key=lambda each: (each.step.phase, each.action)):
@@ -419,6 +467,7 @@ class PointSearch:
             yield f"- {file}: {'; '.join(texts)}"
 
     def _blind_spots(self, points: Sequence[CrashPoint]) -> Iterator[str]:
+        """Yield a note on each part of the service's file handling that the search may not have seen."""
         paths: dict[str, list[str]] = {}
         for mechanism, path in sorted(self._unseen_writes):
             paths.setdefault(mechanism, [])
@@ -443,14 +492,14 @@ def _observations_of(recording: Recording) -> Iterator[_Observation]:
         if event.time <= 0:
             continue
         begun = [step for step in steps if step.faults[0].start_ns <= event.time]
-        trial = PlannedCrash(event.node)
+        lead_up = PlannedCrash(event.node)
         latest_faults = begun[-1].faults if begun else ()
         for period in latest_faults:
             if period.start_ns <= event.time and event.node in period.row.targets:
-                trial = _extended(trial, period.row.fault)
-        if event.step.is_recovery and not trial.points:
-            trial = trial._replace(points=(ANY_MOMENT,))
-        yield _Observation(event, trial)
+                lead_up = _extended(lead_up, period.row.fault)
+        if event.step.is_recovery and not lead_up.points:
+            lead_up = lead_up._replace(points=(ANY_MOMENT,))
+        yield _Observation(event, lead_up)
 
 
 def _extended(trial: PlannedCrash, fault: Fault) -> PlannedCrash:
@@ -464,15 +513,20 @@ def _extended(trial: PlannedCrash, fault: Fault) -> PlannedCrash:
 
 
 class FileNames:
-    """Learns which parts of the names in a data folder a program makes up, so that its points are finite, and recur.
+    """Learns which parts of its file names a program generates, and replaces those parts with wildcards.
 
-    A number is such a part in any case. Other parts show in a *family*: names of one length in one folder that were
-    each created only once, as those of `mkstemp` are, or of which there are many, as of the shards "0a" to "ff".
+    Otherwise each new name would be a new point, which no later run would reach again. A number always counts as
+    generated, so "wal/17.log" becomes "wal/#.log". Other generated parts show in a *family* of names, which have the
+    same length and the same depth in the data folder. There are two kinds of family:
+
+    - Two or more names that were each created only once, like the names from `mkstemp`.
+    - At least `MIN_FAMILY` other names, like the shards "0a" to "ff".
     """
 
     def __init__(self, events: Iterable[FileStepSeen]) -> None:
         creations: Counter[str] = Counter()
-        siblings: dict[tuple[int, int], dict[str, str]] = defaultdict(dict)  # By depth and length: a sample of each.
+        # The names, grouped by depth and length. A group maps each form such as "#.log" to a sample such as "17.log".
+        siblings: dict[tuple[int, int], dict[str, str]] = defaultdict(dict)
         for event in events:
             step = event.step
             if step.call == "create":
@@ -481,6 +535,7 @@ class FileNames:
                 for depth, name in enumerate(path.split("/")):
                     siblings[depth, len(name)][NUMBER.sub("#", name)] = name
 
+        # The pattern of the family to which a name belongs, by the depth and the form of that name.
         self._patterns: dict[tuple[int, str], str] = {}
         for (depth, _length), samples in siblings.items():
             fleeting = [name for name in samples if creations[name] == 1]
@@ -491,7 +546,7 @@ class FileNames:
                     self._patterns |= {(depth, name): pattern for name in family}
 
     def general(self, step: FileStep) -> FileStep:
-        """Return the step with wildcards in place of all that is made up."""
+        """Return the step with wildcards in place of the generated parts of its paths."""
         return step._replace(path=self._general_path(step.path), new_path=self._general_path(step.new_path))
 
     def _general_path(self, path: str) -> str:

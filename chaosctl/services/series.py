@@ -1,11 +1,15 @@
 """How `explore` searches a service: first the default plan, then its crash points, and drawn steps if there is time.
 
-One long run would find less than this *series* of short ones. Checks judge a run only at its end, and each fault adds
+The *default plan* is chaosctl's fixed sequence of faults. *Crash points* are the moments in a program's file handling
+at which a trial crashes it. *Drawn steps* are faults that are chosen at random, and a *drawn run* consists of such
+steps.
+
+One long run would find less than this *series* of short runs. Checks judge a run only at its end, and each fault adds
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
 
-A later run is the user's file, loaded again with other faults, because defaults such as the checks depend on those.
-Its steps come from `crash_points.py` or `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides the
-exit code.
+For each later run, we load the user's file again with other faults, because defaults such as the checks depend on the
+faults. The steps come from `crash_points.py` or `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides
+the exit code.
 """
 
 import math
@@ -53,13 +57,13 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
 
 RUN_S = 120.0
-"""For how long a drawn run begins new steps, by the clock."""
+"""For how long a drawn run begins new steps. This is real time, which includes the recoveries."""
 
 MIN_RUN_S = 5.0
-"""Less time is not worth the start of a cluster."""
+"""The shortest run that is worth the start of a cluster."""
 
 REPRODUCTION_VISITS = 3
-"""A saved trial comes this often in its file, because one crash may come just when there is nothing to lose."""
+"""How often a reproduction repeats its trial, because a single crash may come just when there is nothing to lose."""
 
 # The kinds of run.
 DEFAULT_PLAN = "the default plan"
@@ -105,13 +109,17 @@ class _Series:
     _left_out: set[str] = field(default_factory=set)
     """The names and kinds of fault that a drawn run has left out."""
     _tried: set[str] = field(default_factory=set)
+    """The names and kinds of fault that have had an effect in a drawn run."""
     _overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
     _spent_s: defaultdict[str, float] = field(default_factory=lambda: defaultdict(float))
-    """By kind of run."""
+    """The time that each kind of run has taken so far."""
 
     def run(self, drawn_count: float) -> None:
-        """Run the default plan to its end, and then the others until a limit is reached, or one fails."""
+        """Run the default plan to its end, and then the crash points and up to `drawn_count` drawn runs.
+
+        Stop early if the time is used up, or if a run fails.
+        """
         if drawn_count:  # Load a drawn run now, so that the user need not wait for the first run to see an error.
             drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
         first = self._run_to_verdict(self.first_plan, DEFAULT_PLAN)
@@ -158,6 +166,7 @@ class _Series:
             yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
 
     def _run_drawn_steps(self, number: int, limit_s: float) -> None:
+        """Make one drawn run, and note which faults it has tried and which it has left out."""
         run = self._run_to_verdict(drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s), DRAWN_STEPS)
         self._save_reproduction(run)
         steps = steps_of(run.plan.experiment.faults)
@@ -203,7 +212,10 @@ class _Series:
             self._single_out([trials[number - 1] for number in hit_numbers if number <= last])
 
     def _single_out(self, trials: list[PlannedCrash]) -> None:
-        """Replace the failed run with one that has only the trial that is to blame, if that fails by itself too."""
+        """Find out which trial of a failed run is to blame, by running each trial alone, the latest first.
+
+        If a trial fails by itself, its simpler run replaces the failed run in the results.
+        """
         failed = self.state.results[-1]
         for trial in reversed(trials):
             plan = _with_faults(self.first_plan, faults_of([trial] * REPRODUCTION_VISITS), self.first_plan.seed)
@@ -225,10 +237,12 @@ class _Series:
         what = what or f"{kind}, seed {plan.seed}"
         run = self._run_once(plan, kind, what)
         if kind == CRASHES_AT_POINTS and run.verdict.cause == "idle-seed" and not Phases.of(run.recording).faults:
-            shutil.rmtree(run.folder or "", ignore_errors=True)  # None of its points has come, which the notes say.
+            # No node reached any of the points, so the run does not count. The notes will list those points.
+            shutil.rmtree(run.folder or "", ignore_errors=True)
             return run
         if run.verdict.verdict == "unknown":
-            if run.verdict.has_suspected_check:  # A pass of the second attempt cannot rule out a rare bug.
+            # A suspected failure stays in the results, because a pass of the second attempt cannot rule out a rare bug.
+            if run.verdict.has_suspected_check:
                 self.state.add(plan.seed, _result_of(run, kind))
             self.state.notes.append(f"A run with {kind} was repeated, because it was unknown: {run.verdict.why}")
             run = self._run_once(run.plan.again(), kind, f"{what} again")
@@ -244,7 +258,8 @@ class _Series:
         self.state.wall_s += wall_s
         self._spent_s[kind] += wall_s
         self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
-        if plan is self.first_plan and run.plan.with_override:  # The run may have added a setting that all need.
+        # The first run may have added a setting that the file lacked (`NeedsSetting`). The later runs need it too.
+        if plan is self.first_plan and run.plan.with_override:
             self.first_plan = run.plan
         if run.interrupted:
             self.state.add(plan.seed, _result_of(run, kind))  # It may have failed already.
@@ -252,7 +267,10 @@ class _Series:
         return run
 
     def _save_reproduction(self, run: RunResult) -> None:
-        """If a check has failed, save the steps up to the blamed one, because the damage may need those before it."""
+        """If a check has failed, save an experiment that ends with the step that the report blames.
+
+        The earlier steps stay in the experiment, because the failure may depend on them.
+        """
         assert run.folder is not None, "a run on processes has a folder"
         if any(check.result == "fail" for check in run.verdict.checks.values()):
             steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
@@ -278,12 +296,13 @@ def _time_limit(limit_s: float) -> str:
 
 
 def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
-    """Return a run that follows `plan`, and begins drawn steps for `limit_s`, by the clock. Raises BadInput.
+    """Return `plan` with drawn steps, of which none begins after `limit_s` of real time. Raises BadInput.
 
-    Nobody knows how long the recoveries will take, so it has the steps that would fit if they took no time.
+    We do not know how long the recoveries will take, so we draw as many steps as would fit if they took no time.
     """
-    experiment = _experiment_of(_with_faults(plan, [], seed))  # The file's own faults may have chosen the network.
-    # A long `duration` stretches the default plan, for a system with a slow failover.
+    # Load the file without its own faults, because they may have switched its network to packets.
+    experiment = _experiment_of(_with_faults(plan, [], seed))
+    # For a system with a slow failover, a long `duration` stretches the default plan. Stretch the drawn steps alike.
     stretch = max(1.0, plan.experiment.duration / _whole_default_plan(plan).duration_s)
     faults = draw_steps(experiment, seed, limit_s, elects=tests_election(experiment, catalogue()), stretch=stretch)
     if not faults:
@@ -292,9 +311,10 @@ def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
 
 
 def is_promise(threshold: Threshold) -> bool:
-    """Return whether a threshold applies to drawn runs. It does if it says that two nodes never lead at once.
+    """Return whether a threshold must hold under any faults, and so applies to drawn runs too.
 
-    Any other one describes the faults of the file, so a correct system may miss it with more or longer ones.
+    The only such threshold says that two nodes never lead at once. Any other threshold was chosen for the faults of the
+    file, so a correct system may miss it under more or longer faults.
     """
     return threshold.metric == "dual-leader-time" and threshold.max == 0 and threshold.side is None
 

@@ -35,7 +35,8 @@ from chaosctl.support.errors import (
 )
 
 if sys.platform in ("linux", "darwin"):
-    import resource  # Not on demand: an import fails when descriptors or memory have run out.
+    # Import this now, because a later import would fail if descriptors or memory had run out.
+    import resource
 
 user_files: set[str] = set()
 """The paths of the user's Python files that are in use, whose errors are not our bugs. user_code.py maintains it."""
@@ -216,7 +217,8 @@ MAX_QUOTED_NAME_CHARS = 200
 MAX_ALLOCATION_BYTES = 2**23
 """The largest single allocation that we expect: the stack of a thread.
 
-A failed allocation does not count towards the peak of used memory. So a peak this close to the limit may hide one.
+A failed allocation does not count towards the peak of used memory. So if the peak is this close to the limit, an
+allocation may have failed.
 """
 
 _EXHAUSTION_MESSAGES = {

@@ -51,7 +51,7 @@ class Diagnostic:
 
     file: str
     line: int
-    """Counts from 1, as `column` does. 0 means the whole file."""
+    """The number of the line. Lines and columns count from 1, and line 0 means the whole file."""
     column: int
     path: str
     """Path of the key, such as `faults[1].when.nth`. May be empty."""
@@ -65,7 +65,10 @@ class Diagnostic:
     """A last line, such as a valid example."""
 
     def about(self, subject: str) -> "Diagnostic":
-        """Return it with the experiment or variant that has this error, unless its place already says that."""
+        """Return this diagnostic with a message that names `subject`, the experiment or variant that has the error.
+
+        If the file's name or the message names the subject already, nothing is added.
+        """
         if self.file == subject or self.what.startswith(f"{subject}:"):
             return self
         return replace(self, what=f"in {subject}: {self.what}" if self.file else f"{subject}: {self.what}")
@@ -106,7 +109,8 @@ class BadInput(ChaosctlError):
 class NeedsSetting(BadInput):
     """A run cannot go on, but could start again with `override`, which is an argument of `--set`."""
 
-    def __init__(self, reason: str, remedy: str = "", override: str = "") -> None:  # Unpickling passes only the first.
+    # `remedy` and `override` need defaults, because unpickling an exception passes only its message.
+    def __init__(self, reason: str, remedy: str = "", override: str = "") -> None:
         super().__init__(f"{reason} {remedy}".rstrip())
         self.reason = reason
         self.override = override
@@ -127,7 +131,10 @@ class MissingRequirement(ChaosctlError):
 
 
 def pip_install_command(*requirements: str) -> str:
-    """Return the shell command that adds packages to the Python of chaosctl. The `pip` in PATH may be another's."""
+    """Return the shell command that installs packages for the Python that runs chaosctl.
+
+    A plain `pip install` would not do, because the `pip` in PATH may belong to another Python.
+    """
     if Path(sys.prefix, "pipx_metadata.json").exists():
         return shlex.join(["pipx", "inject", "chaosctl", *requirements])
     if find_spec("pip"):

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 MAX_NAMES_SHOWN = 3
-"""`abbreviate` only counts the others."""
+"""How many names `abbreviate` lists. It only counts the remaining names."""
 
 
 def printable(text: str, limit: int = 400) -> str:
@@ -77,7 +77,7 @@ def align_table(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 MAX_NAME_BYTES = 100
-"""Leaves room for a suffix within the 255 bytes of a file name."""
+"""The longest result of `safe_name`. It leaves room for a suffix within the 255 bytes of a file name."""
 
 
 def safe_name(name: str) -> str:

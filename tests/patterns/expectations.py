@@ -20,7 +20,7 @@ class NodeLoss(Enum):
     SERVES_ALONE = auto()
     """Its crash is an outage, but in a partition the node still serves its own clients."""
     HALF_SERVED = auto()
-    """About half of the operations need the node."""
+    """Availability is 40 to 60 %, also in a partition, where a third of the clients reach only that node."""
     LATE_DELIVERY = auto()
     """Transfers stay half done until the node is back."""
 

@@ -90,4 +90,7 @@ def test_analysis_does_not_compare_each_operation_with_each_fault(pattern, simul
     short = steps_by_line_of_analysis(simulate, pattern, 4)
     long = steps_by_line_of_analysis(simulate, pattern, 4 * TIMES_AS_LONG)
     growing = [line for line, steps in short.items() if long[line] > max(MIN_CALLS, MAX_GROWTH * steps)]
+    if growing:  # The short run may not fill a bounded window. Twice the time is 4 times the work only if quadratic.
+        longer = steps_by_line_of_analysis(simulate, pattern, 8 * TIMES_AS_LONG)
+        growing = [line for line in growing if longer[line] > 3 * long[line]]
     assert not growing, "\n".join(f"{line}: {short[line]} -> {long[line]}" for line in growing)

@@ -31,7 +31,7 @@ MAX_FINAL_WINDOW_NS = 500 * NS_PER_MS
 """A property counts as true "at the end" if it was true at some moment in a window of this length."""
 
 KEEP_DISK_ADVICE = 'A second run with disk = "keep" tells whether that is the cause.'
-"""The advice if lost data may explain a finding."""
+"""The advice for a finding that may have arisen only because a fault erased data from a node's disk."""
 
 REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver".'
 """The advice for dead letters: messages whose delivery was given up. A longer run does not deliver them."""
@@ -40,31 +40,43 @@ REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver"
 class Timing(Enum):
     """What a check must know about time to find a violation.
 
-    The model checker judges every prefix of a run, with made-up times, and counts only `violated`. This tells it which
-    checks can decide there, and which runs they can tell apart.
+    The model checker (`chaosctl verify`) judges a run after every step, so a check sees only a *prefix*: the run so
+    far. The times in a prefix are made up, and only the result `violated` counts. A check's `Timing` tells the model
+    checker whether the check can decide under these conditions, and whether the check can tell two runs apart that
+    differ only in the order of their events.
     """
 
     NO_ORDER = auto()
-    """It is enough to know what has happened so far, as for two leaders of one term.
+    """The check needs to know what has happened so far, but not in which order, as in "no term has two leaders".
 
-    That covers "Y needs an earlier X" too, because some prefix then has Y without X.
+    A rule such as "Y needs an earlier X" belongs here too. If Y comes first, some prefix has Y without X.
     """
     NODE_ORDER = auto()
-    """Each node's own order of events, requests and replies, as in "a term never decreases"."""
+    """The check needs the order of each node's own events, requests and replies, as in "a term never decreases"."""
     GLOBAL_ORDER = auto()
-    """Also the order across nodes and clients, as in "a read sees each write that ended before it began"."""
+    """The check also needs the order across nodes and clients.
+
+    An example is "a read sees each write that ended before the read began".
+    """
     TRUE_TIMES = auto()
-    """Durations or clock values, so made-up times decide nothing."""
+    """The check compares durations or clock values, so it cannot judge a run with made-up times."""
     END_OF_RUN = auto()
-    """A system that has come to rest, or final reads. In a prefix, the check finds no violation or a false one."""
+    """The check needs final reads, or a system that has come to rest.
+
+    In a prefix, the check would either find nothing or report a violation that is not real.
+    """
 
 
 class Check(Protocol):
     """A property of a run. `chaosctl list` prints the docstring of each check.
 
-    A check whose failure hurts clients declares that as its `harm` (see `Harm`). Otherwise reports give its name.
-    It may also have a `rank` (see `Rank`), which decides how early reports show its failure, and a `timing`
-    (see `Timing`). With `compares_final_reads = True`, the model checker reports that it could decide only in part.
+    Besides `needs` and `judge`, a check may have these attributes:
+
+    - `harm` says how a failure hurts clients (see `Harm`). Without it, reports give the name of the check.
+    - `rank` decides how early reports show a failure of the check (see `Rank`).
+    - `timing` says what the check must know about time (see `Timing`).
+    - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
+      reads, so it then reports that it could decide the check only in part.
     """
 
     needs: ClassVar[tuple[Need, ...]]
@@ -94,7 +106,10 @@ def harm_of(check: Check) -> Harm | None:
 
 
 def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckResult:
-    """Turn a finding into `untested` if a fault erased synced data. The recording does not say which data it was."""
+    """Turn a finding into `untested` if a fault erased data that a node had already synced to its disk.
+
+    The recording does not say which data was erased, so we cannot tell whether the loss or a bug caused the finding.
+    """
     nodes = nodes_with_disk_loss(recording)
     if not nodes:
         return finding

@@ -96,7 +96,11 @@ def count_text(count: int, noun: str) -> str:
 
 
 def with_exception(claim: str, count: int, noun: str, excuse: str) -> str:
-    """Return the sentence of a passed check, with the `count` things that it has excused, if any."""
+    """Return the sentence of a passed check, and mention the `count` cases that the check has excused, if any.
+
+    For example, the claim "Every request took effect" becomes "Every request took effect, except 2 requests still in
+    progress." Here `noun` is "request", and `excuse` is "still in progress".
+    """
     return f"{claim}, except {count_text(count, noun)} {excuse}." if count else f"{claim}."
 
 
@@ -157,7 +161,10 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
 
 
 def _has_result_to_show(call: Call) -> bool:
-    """Return whether the result adds anything. That of a write is usually null or a copy of its argument."""
+    """Return whether a call's result tells the reader anything new.
+
+    The result of a write usually does not, because it is null or a copy of the argument.
+    """
     if call.outcome != "ok":
         return False
     return call.invoked.f in OPERATIONS_WITH_RESULT or call.result not in (None, call.invoked.value)

@@ -1,10 +1,12 @@
-"""Which reads count as final, and how certain a finding about one is.
+"""Decides which reads count as final, and how certain it is that an update which they lack is lost.
 
 The final reads of a set or a counter must show all acknowledged updates. A node that answers no final read is *unread*.
 It may be down and have the only copy of an update that it acknowledged, so the checks do not require that update on
-other nodes. A node with a damaged file is never unread, because the others must do without it.
+other nodes. A node whose file a fault has damaged never counts as unread. Such a node is allowed to stay down for good,
+so the other nodes must have its updates.
 
-A history that another tool recorded may neither list its nodes nor mark final reads.
+chaosctl marks the final reads of its own runs. A history that another tool recorded may have no such marks. There, the
+reads that began after the last update count as final.
 """
 
 from msgspec.structs import replace
@@ -31,8 +33,9 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
     info = recording.info
     # An update may be acknowledged after the read began. Then it had no time to spread, and not a negative time.
     waiting_since_ns = min(since_ns, read.invoked.time)
-    # For a time after `end_ns`, the advice is to extend `settle` and not `grace`. That is the right advice for a final
-    # read, which needs time without new writes, so the time must be at least 1 ns after `end_ns`.
+    # If the update had too little time, the user should extend `settle`, the period without new writes before the final
+    # reads. `verdict.liveness` gives that advice only if the update was still missing after the grace period, which
+    # ends at `end_ns`. So we report a time that is at least 1 ns after `end_ns`.
     last_missing_ns = max(read.invoked.time, info.end_ns + 1)
     nodes = tuple(sorted(info.nodes))
     waiting = Overdue(waiting_since_ns, nodes, info.timing.settle_needed_ns, until_ns=last_missing_ns)
@@ -40,14 +43,20 @@ def overdue_in_final_read(recording: Recording, read: Call, since_ns: int, findi
 
 
 def result_of_prefix(reads: list[Call]) -> CheckResult:
-    """Return the result for a run of the model checker whose reads were all possible. It never has final reads."""
+    """Return the result for a run of the model checker in which the check has found no wrong read.
+
+    Such a run is only a prefix of a whole run. It stops before the final reads, so it cannot show a lost update.
+    """
     if not reads:
         return untested("No read was answered.")
     return passed("Every read was possible. The run has no final reads, which would show a loss.", reads=len(reads))
 
 
 def marks_final_reads(recording: Recording) -> bool:
-    """Return whether only the reads that are marked as final count as such, as in every run of chaosctl's own."""
+    """Return whether this history marks its final reads, so that an unmarked read is never final.
+
+    chaosctl's own runs always do, even if they ended before any final read. We recognize them by their list of nodes.
+    """
     return bool(recording.info.nodes) or any(row.final for row in recording.operations)
 
 
@@ -63,7 +72,10 @@ def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) ->
 
 
 def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
-    """Return the nodes that were asked for a final read and answered none. If no node was asked, all should answer."""
+    """Return the undamaged nodes that were asked for a final read, and answered none.
+
+    If the history has no request for a final read at all, every node counts as asked.
+    """
     asked_nodes = {row.node for row in recording.operations if row.final}
     expected_nodes = asked_nodes or set(recording.info.nodes)
     return expected_nodes - {read.last.node for read in finals} - damaged_nodes(recording)

@@ -1,8 +1,16 @@
 """Makes a check out of each function in `Pattern.invariants`.
 
-The check replays the recorded variables, and calls the function after each change. A node that is down keeps its last
-values, as a paused one does. Nothing is judged while a node has no values: before its first start has ended, and during
-a later start that sends something.
+An *invariant* is a rule about the variables that nodes show in `Role.variables`. It must hold after every step:
+
+    def one_leader(nodes):
+        return sum(node.is_leader for node in nodes.values()) <= 1
+
+The check replays the recorded variables, and calls the function after each change. A node that is down or paused keeps
+its last values.
+
+The function is called only while the values of all nodes are known. A node's values are unknown until its first start
+has ended. They are unknown again during a restart in which the node sends a message, because its values from before the
+crash may not explain that message.
 """
 
 import inspect
@@ -26,7 +34,8 @@ from chaosctl.support.text import as_sentence
 def holds(invariant: Invariant, nodes: Mapping[str, Variables]) -> bool:
     """Return what an invariant says, or raise its exception. Raises BadInput if it returns no boolean.
 
-    A forgotten `all` would return a generator, which is always true, and a forgotten `return` would blame any protocol.
+    Requiring a boolean catches two mistakes. An invariant that forgets `all` returns a generator, which is always true.
+    An invariant that forgets `return` returns None, which would fail even a correct protocol.
     """
     result: object = invariant(frozen(dict(nodes)))
     if not isinstance(result, bool):
@@ -40,7 +49,8 @@ class InvariantCheck:
     """An invariant of the pattern holds for the latest variables of the nodes, after each step that changes them."""
 
     needs = ()
-    timing = Timing.NO_ORDER  # The model of `verify` has no such events. It calls `holds` itself.
+    # The model checker records no changes of variables for `judge` to replay. It calls `holds` directly.
+    timing = Timing.NO_ORDER
 
     def __init__(self, pattern: Pattern, name: str) -> None:
         self._pattern = pattern
@@ -50,7 +60,7 @@ class InvariantCheck:
         info = recording.info
         nodes: dict[str, Variables] = {}
         without_values = set(info.vocabulary.nodes_with_variables)
-        last_rows: dict[tuple[str, object], EventRow] = {}  # By node and variable.
+        last_rows: dict[tuple[str, object], EventRow] = {}  # The last change, by node and variable.
         change_count = 0
         for row in event_rows(recording, [EventName(VARIABLES_CHANGED)]):
             if (change := change_in(row)) is None:
@@ -77,7 +87,9 @@ class InvariantCheck:
                 why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
                 if rule := _rule_of(self._invariant):
                     why += f" The rule: {as_sentence(rule)}"
-                if self._pattern.broker(info.options):  # Its messages can overtake the variables of their sender.
+                # A message through a real broker can arrive before the variables of its sender are recorded. The replay
+                # may then combine values that never existed at the same time.
+                if self._pattern.broker(info.options):
                     return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
                 return violated(why, *self._evidence(in_order, last_rows, row))
 
@@ -91,7 +103,14 @@ class InvariantCheck:
     def _evidence(
         self, nodes: Mapping[str, Variables], last_rows: Mapping[tuple[str, object], EventRow], culprit: EventRow
     ) -> list[Evidence]:
-        """Return the variables that the invariant reads of each node, and their last change. The newest comes first."""
+        """Return a line of evidence for each node, with the variables that the invariant reads of that node.
+
+        To learn which variables these are, we call the invariant again on copies that record each access. Each line has
+        the time at which its variables last changed, and the newest line comes first.
+
+        `culprit` is the change that broke the invariant. If the invariant reads nothing of the culprit's node, we show
+        all variables of that node.
+        """
         read: dict[str, dict[str, Any]] = {node: {} for node in nodes}
         self._invariant({node: _watched(variables, read[node]) for node, variables in nodes.items()})
         evidence = []

@@ -64,9 +64,11 @@ class Reported:
 
 
 class Reportable(Reported):
-    """A node would have reported these events. That is certain for a pattern; any other system must have reported one.
+    """The nodes are able to report these events, whether or not they did so in this run.
 
-    A check that passes because such events are absent needs this.
+    A check needs this if it passes when the events are absent, because their absence proves nothing in a system that
+    never reports them. A pattern always meets this need. Any other system must have reported at least one of the
+    events.
     """
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:

@@ -19,11 +19,15 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.support.units import to_ns
 
 MIN_QUEUED = 3
-"""Fewer pieces of late work are stragglers, and no backlog."""
+"""It takes this many pieces of queued work to make a backlog. Fewer are only stragglers."""
 
 
 def is_backlog_draining(recording: Recording, time_ns: int) -> bool:
-    """Return whether the nodes were still completing queued work at this time."""
+    """Return whether the nodes were still completing queued work at this time.
+
+    They were if the last completion is recent: at most one client timeout ago, or twice the usual interval between
+    completions if that is longer.
+    """
     if not recording.operations or recording.info.load.is_scripted:
         return False
     time_ns = min(time_ns, recording.operations[-1].time)  # The nodes' events end with the history.
@@ -39,7 +43,11 @@ def is_backlog_draining(recording: Recording, time_ns: int) -> bool:
 
 @cached_per_recording
 def _completions_of_queued_work(recording: Recording) -> list[int]:
-    """Return when each piece of queued work was completed, in order. If a node repeats one, that is no progress."""
+    """Return when each piece of queued work was completed, in order.
+
+    We measure the wait of a piece from its first event, or from the end of the last fault if that is later. If a node
+    completes the same piece again, the repetition is no progress and does not count.
+    """
     calm_since_ns = Phases.of(recording).faults_end_ns or 0
     began_ns: dict[str, int] = {}
     completed: set[tuple[str, str]] = set()

@@ -26,7 +26,10 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.transactions import branches_of, transactions_of
 
 Legs = tuple[tuple[str, int], ...]
-"""The (account, change) pairs of a transfer or an order, sorted by account."""
+"""The (account, change) pairs of a transfer or an order, sorted by account.
+
+A transfer of 5 from a0 to a1 has the legs (("a0", -5), ("a1", 5)).
+"""
 
 
 class Commit(NamedTuple):
@@ -36,7 +39,7 @@ class Commit(NamedTuple):
     effects: Effects
     """The amount that it added to each account."""
     is_known: bool = True
-    """False if the node never reported the effects. Then `effects` is empty."""
+    """Whether the node reported the effects of this commit. If it did not, `effects` is empty."""
 
 
 class Audit(msgspec.Struct, frozen=True):
@@ -88,7 +91,8 @@ def opening_balances(recording: Recording) -> dict[str, int]:
     if account_count is None or balance is None:
         return with_text_keys(info.initial_by_key) or _balances_read_before_transfers(recording)
 
-    # The workloads name their accounts in this way. A bank has only the first kind, and a shop has the others too.
+    # These names must match those of the workloads. A bank has only the accounts a0, a1 and so on. A shop also has
+    # accounts for each item and each customer.
     opening = {f"a{number}": balance for number in range(account_count)}
     for number in range(info.int_option("items") or 0):
         opening[f"stock/i{number}"] = info.int_option("units") or 0
@@ -139,7 +143,7 @@ def can_replay(recording: Recording, node: str) -> bool:
 
 @cached_per_recording
 def replays_of(recording: Recording) -> list[AuditReplay]:
-    """Replay the commits before each final audit, for the nodes that allow it."""
+    """Replay the commits before each final audit, for the nodes that meet `can_replay`."""
     if not opening_balances(recording) or not commits_by_node(recording):
         return []
     return [_replay(recording, audit) for audit in final_audits(recording) if can_replay(recording, audit.node)]

@@ -21,7 +21,7 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class NodeDowntime(NamedTuple):
-    """An interval in which a node could not serve. The node's first start counts as one."""
+    """An interval in which a node could not serve. The time that its first start takes is a downtime too."""
 
     died_ns: int
     """When the process ended. For the first start, this equals `started_ns`."""
@@ -61,7 +61,8 @@ def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
     """Return when a node could run, within a span in which it was up.
 
-    A pause holds only the process that it finds, so a restart frees the node even while the fault goes on.
+    A pause stops only the process that is running when the pause begins. If the node is restarted, its new process
+    runs even while the fault goes on.
     """
     starts_ns = [downtime.started_ns for downtime in downtimes_of(recording).get(node, ())]
     pauses = []

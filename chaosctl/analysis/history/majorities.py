@@ -1,12 +1,17 @@
-"""Finds the peers of a service that the faults of one moment leave as a healthy majority.
+"""Decides whether a service still has a healthy majority under the faults of one moment.
 
-Peers are *healthy* if no fault touches them, their links to each other, or what they depend on. chaosctl cannot see
-what they depend on, so it assumes that they need every other service.
+The *peers* are the replicas of the service. Peers are *healthy* if no fault touches them, their links to each other, or
+what they depend on. chaosctl cannot see what they depend on, so it assumes that they need every other service.
 
-A node outside that majority is *away* if it is stopped, or if no path connects it with the majority in either
-direction. Otherwise it is half alive, and the others may rightly go on trusting it.
+A node outside the healthy majority is *away* if it is stopped, or if no path connects it with the majority in either
+direction. Otherwise it is *half alive*, and the majority may rightly go on trusting it. With three peers:
 
-The runner asks this to hold a step, and the check `majority-goes-on` to judge it, so the two agree.
+    n1 has crashed or is isolated    n2 and n3 are a healthy majority, and n1 is away
+    messages of n1 are delayed       n2 and n3 are a healthy majority, and n1 is half alive
+    n1 and n2 have crashed           there is no healthy majority
+
+The runner uses this module to keep a fault going while a healthy majority stands still. The check `majority-goes-on`
+uses it to judge that standstill, so the two always agree on which nodes should have worked.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -20,7 +25,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_MS
 
 FAULT_ONSET_NS = 500 * NS_PER_MS
-"""An operation that is sent this soon after the start of a fault may have slipped through before it."""
+"""The time that a fault may need to take effect. An operation that is sent within this time may still get through."""
 
 
 class ClusterState:
@@ -47,17 +52,28 @@ class ClusterState:
         for row in (*active, *filter(_may_outlast_its_end, ended)):
             if isinstance(row.fault, LinkFault):
                 self._disturbed_links.update(_links_of(row, nodes))
-            elif not row.fault.cuts_links:  # A fault of the user's own making may touch anything.
+            elif not row.fault.cuts_links:
+                # A fault of nodes, or a command, touches its targets. We do not know what any other fault touches, such
+                # as a kind that the user wrote, so we assume that it touches all nodes.
                 has_known_reach = isinstance(row.fault, NodeFault | Command) and row.targets
                 self._touched.update(row.targets if has_known_reach else nodes)
 
     def without_leader(self, leaders: Collection[str], last_leader: str, among: Collection[str]) -> frozenset[str]:
-        """Return a healthy majority `among` these peers that lacks a leader. It is empty if there is none."""
+        """Return a healthy majority `among` these peers that should have a leader and has none, or else an empty set.
+
+        `leaders` are the nodes that claim to lead now, and `last_leader` won the latest election. A majority has a
+        leader if it is connected with one of the `leaders`. In three cases, we do not require it to elect one:
+
+        - The last leader is half alive, so the majority may still trust it.
+        - A node still claims to lead, and may hold a lock in another service. Such a lock need not expire.
+        - A node is *deaf*: it can send to the majority, but may not hear from it. It then keeps calling elections,
+          which depose each new leader. Textbook Raft allows that (Ongaro, section 9.6).
+        """
         healthy = self._healthy_majority(among, preferred=last_leader)
         present = self._connected_with(healthy)
         half_alive = present - self._healthy_majority(self._peers, preferred=last_leader)
-        may_hold_lock = leaders and self._dependencies  # A lock in another service need not expire.
-        # A node that is heard, but hears no leader, deposes each one. Textbook Raft allows that (Ongaro, section 9.6).
+        may_hold_lock = leaders and self._dependencies
+
         has_deaf_node = any(
             (node, other) in self._disturbed_links and (other, node) not in self._cuts
             for node, other in product(healthy, present - healthy)
@@ -103,9 +119,12 @@ class ClusterState:
         return node not in self._touched and self._disturbed_links.isdisjoint(links)
 
     def _connected_with(self, group: frozenset[str]) -> set[str]:
-        """Return a group with the running nodes to which it has a path. One direction of each link is enough."""
+        """Return the nodes of `group`, plus all running nodes that are connected with it, directly or through others.
+
+        Two nodes are connected unless both directions between them are cut.
+        """
         found = list(group)
-        for node in found:  # The list grows.
+        for node in found:  # The loop also visits the nodes that it appends.
             others = set(self._nodes).difference(found, self._stopped)
             found += [other for other in others if not self._cuts.issuperset(_links_between(node, other))]
         return set(found)
@@ -116,7 +135,11 @@ def _links_between(node: str, other: str) -> list[tuple[str, str]]:
 
 
 def _may_outlast_its_end(row: FaultRow) -> bool:
-    """Return whether its targets may be unfit for good: they have lost synced data, or the user has changed them."""
+    """Return whether the targets of a fault may stay unhealthy after the fault has ended.
+
+    That is so after a crash that destroyed synced data. It is also so if the user may have changed the nodes for good:
+    with an operator's step that is not `adaptive`, or with a command that has no `end` to undo it.
+    """
     fault = row.fault
     if isinstance(fault, Crash):
         return bool(fault.damage) or fault.disk == "wipe"
@@ -126,7 +149,10 @@ def _may_outlast_its_end(row: FaultRow) -> bool:
 
 
 def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, str]]:
-    """Return the links that a fault of messages may affect. An end that is no plain list of nodes counts as all."""
+    """Return the links that a `LinkFault` may affect, as (sender, receiver).
+
+    If the fault's senders or receivers are not given as a plain list of nodes, we assume that they include all nodes.
+    """
 
     def nodes_at(end: Sequence[str]) -> Sequence[str]:
         if end and set(end) <= set(nodes):

@@ -1,4 +1,8 @@
-"""What became of an operator's commands to add and remove members, in a pattern that `changes_members`."""
+"""What became of an operator's commands to add and remove members, in a pattern that `changes_members`.
+
+A command such as "add n4" only asks for a change. The change has happened once a leader reports the new members as
+committed. If no such report follows the command, the change has failed, and this module finds out why.
+"""
 
 from typing import NamedTuple
 
@@ -12,7 +16,7 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class CommittedChange(NamedTuple):
-    """A node was added or removed, which left these members."""
+    """The addition or removal of `node`. `members` are the members after the change."""
 
     time_ns: int
     node: str
@@ -39,6 +43,8 @@ def committed_changes(recording: Recording) -> list[CommittedChange]:
     members = set(recording.info.membership.members)
     last_index = 0
     for event in events_of(recording, MembersCommitted):
+        # A later leader may report the same change again. We recognize that by `index`, the change's position in the
+        # log.
         if event.index > last_index:
             for node in sorted(members.symmetric_difference(event.members)):
                 changes.append(CommittedChange(event.time, node, event.members))
@@ -69,7 +75,11 @@ def failed_changes(recording: Recording) -> list[FailedChange]:
 
 
 def _why_not_committed(recording: Recording, command: FaultRow, node: str, until_ns: int) -> str:
-    """Return the last reason that a leader gave, and whether the command was lost while it was being repeated."""
+    """Return a clause that says why the command to add or remove `node` had no effect before `until_ns`.
+
+    The clause gives the last reason that a leader reported. It also says if the node that got the command crashed,
+    because that node keeps repeating the command, which is lost in a crash.
+    """
     why = "no leader heard of it"
     for stall in events_of(recording, ChangeStalled):
         if stall.subject == node and command.time <= stall.time < until_ns:

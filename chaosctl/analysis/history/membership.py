@@ -2,11 +2,14 @@
 
 D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapter 4.
 
-Nodes learn of a change at different times, so each is held to the members that it has last reported itself. A change
-that is unsafe shows in what follows from it: two leaders in one term, or a leader without a committed entry.
+Nodes learn of a change at different times. So `Membership` judges each node by the members that this node last
+reported: if n1 has reported five members it needs three votes, even while n2 still knows only three members. We do not
+check whether a change itself is safe. Other checks find the consequences of an unsafe change, such as two leaders in
+one term, or a leader that lacks a committed entry.
 
-In Paxos, members belong to a slot, and no event says to which. There, only what holds for all reported groups of
-members is certain (`is_certain_quorum`), and what holds for one is allowed (`is_possible_quorum`).
+In Paxos, each slot of the log has its own group of members, and the events do not say which group belongs to which
+slot. So some nodes are *certainly* a quorum if they are a quorum of every group that the run has reported
+(`is_certain_quorum`). They are *possibly* a quorum if they are a quorum of at least one group (`is_possible_quorum`).
 """
 
 from collections.abc import Collection
@@ -20,21 +23,28 @@ from chaosctl.node.pattern import majority
 
 
 class Shortfall(NamedTuple):
-    """Too few nodes back a decision."""
+    """A decision with too little support: only the members in `backers` support it, but it needs `quorum` members."""
 
     backers: list[str]
     quorum: int
 
 
 class Membership:
-    """Follows the changes of a run in order. A node that has reported none needs any `initial_quorum` nodes."""
+    """Tracks which members each node knows, as the caller passes the changes of a run to `saw` in order.
+
+    Until a node has reported a change, it needs the support of `initial_quorum` nodes, and any node counts.
+    """
 
     def __init__(self, initial_quorum: int) -> None:
         self._initial_quorum = initial_quorum
         self._groups: dict[str, list[set[str]]] = {}
 
     def saw(self, change: MembersChanged) -> None:
-        """Note the groups of which a node now needs a majority. During a joint consensus, there are two."""
+        """Record the members that a node has reported. From now on, the node needs a majority of them.
+
+        During a *joint consensus*, the node needs a majority of the old members as well as a majority of the new
+        members.
+        """
         groups = [set(change.members)]
         if change.old_members:
             groups.append(set(change.old_members))
@@ -54,12 +64,12 @@ class Membership:
 
 
 def is_possible_quorum(recording: Recording, nodes: set[str], initial_quorum: int) -> bool:
-    """Return whether these nodes are enough for the initial members, or for any that the run has reported."""
+    """Return whether these nodes reach the initial quorum, or are a majority of any reported group of members."""
     return len(nodes) >= initial_quorum or any(_is_majority(nodes, group) for group in _reported_groups(recording))
 
 
 def is_certain_quorum(recording: Recording, nodes: set[str], initial_quorum: int) -> bool:
-    """Return whether these nodes are enough for the initial members, and for all that the run has reported."""
+    """Return whether these nodes reach the initial quorum, and are a majority of every reported group of members."""
     return len(nodes) >= initial_quorum and all(_is_majority(nodes, group) for group in _reported_groups(recording))
 
 

@@ -1,15 +1,19 @@
-"""When a simulated node had more work than its processor could do, from the samples of `[cpu]`.
+"""Finds the times in which a simulated node had more work than its processor could do.
+
+If the experiment has a `[cpu]` table, the simulation records *samples* (`CpuUsed`). Each says how busy one node was
+during a short time, and how long its queue of messages was.
 
 A node is *saturated* while it is busy all the time, or its queue overflows. That alone does no harm: clients without a
-rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue costs something:
-it overflows, a message waits in it for a whole client timeout, or operations go unserved. A queue that is still growing
-when the load ends counts too, because only the end of the run has kept it from all that.
+rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue has a *cost*: the
+queue overflows, a message waits in it for a whole client timeout, or operations go unserved. A queue that is still
+growing when the load ends is an overload too, because it would have had such a cost in a longer run.
 
     saturated            [--------------------------)
     unserved operations        x--  x--  x--
     overloaded                 [------------)
 
-A fault makes operations fail too. So one that met a fault counts only if the queue was long enough to explain it.
+A fault makes operations fail too. So if an unserved operation met a fault, we blame it on the queue only if the queue
+was long enough to explain the failure.
 """
 
 from collections import defaultdict
@@ -30,10 +34,16 @@ SATURATED_SHARE = 0.95
 """A node that is busy for this share of a sample is saturated in it."""
 
 LONG_WAIT_SHARE = 0.5
-"""A wait of this share of the client timeout can explain a failure. Many operations pass a queue twice."""
+"""A wait in a queue can explain a failed operation if it takes this share of the client timeout.
+
+Half of the timeout is enough, because many operations pass through a queue twice.
+"""
 
 CHANCE_DEVIATIONS = 3
-"""At full load, a queue varies by √n in the time of n messages. One that is this many times as long is no chance."""
+"""How many times longer than its random variation a queue must be to count as growing.
+
+While a node at full load handles n messages, the length of its queue varies by about √n through chance alone.
+"""
 
 
 class Overload(NamedTuple):
@@ -48,11 +58,15 @@ class Overload(NamedTuple):
     wait_ns: int
     """The longest time that a message waited."""
     dropped: int
-    """Messages that found its queue full."""
+    """How many messages were dropped because the node's queue was full."""
     unserved: int
-    """Operations that were under way meanwhile, and got no answer in time."""
+    """How many operations were under way during the overload, and got no answer in time."""
     is_lasting: bool
-    """Whether no recovery was seen: it cost operations in the last client timeout of the load, or its queue grew."""
+    """Whether the node had not recovered when the load ended.
+
+    That is so if its queue was still growing, or if operations went unserved within the last client timeout of the
+    load.
+    """
 
     @classmethod
     def of(cls, samples: Sequence[CpuUsed], *, unserved: int, is_lasting: bool) -> Self:
@@ -94,7 +108,8 @@ def _is_saturated(sample: CpuUsed) -> bool:
 def _saturations(recording: Recording) -> Iterator[list[CpuUsed]]:
     """Yield the samples of each time in which a node was saturated.
 
-    A break of less than a client timeout does not end it. An overloaded leader, for example, may rest during elections.
+    A saturation continues across a break that is shorter than a client timeout. An overloaded leader, for example, may
+    be idle for a moment during an election.
     """
     samples_by_node: defaultdict[str, list[CpuUsed]] = defaultdict(list)
     for sample in events_of(recording, CpuUsed):
@@ -126,7 +141,7 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
     is_growing = not recording.info.load.is_closed_loop and _is_growing_at(last_due_ns, saturation)
     if costly := _costly_span(saturated, unserved, to_ns(recording.info.timeout)):
         first_ns, last_ns = costly
-    elif is_growing:  # Only the end of the load has kept it from costing something.
+    elif is_growing:  # The queue has had no cost yet, but only because the load ended.
         first_ns = _start_ns(saturation[0])
         last_ns = last_due_ns
     else:
@@ -149,7 +164,10 @@ def _costly_span(saturated: Sequence[CpuUsed], unserved: Sequence[Call], timeout
 
 
 def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
-    """Return whether the queue is about as long as it has ever been at this time, and longer than chance explains."""
+    """Return whether the node's queue was still growing at this time.
+
+    The queue must be longer than chance explains, and about as long as at any earlier time of the saturation.
+    """
     samples = [sample for sample in saturation if _start_ns(sample) < time_ns]
     if not samples or samples[-1].time < time_ns or not samples[-1].wait_ns:
         return False
@@ -162,7 +180,11 @@ def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
 
 
 def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[Call]:
-    """Return the operations whose failure these samples of one node can explain."""
+    """Return the operations whose failure these samples of one node can explain.
+
+    It is normally enough that the node was saturated during the operation. If something else can explain the failure
+    too, the node must also have dropped messages or kept them waiting for long.
+    """
     long_wait_ns = LONG_WAIT_SHARE * to_ns(recording.info.timeout)
     busy_spans = merge_spans(sample.span for sample in saturated)
     queued_spans = merge_spans(each.span for each in saturated if each.dropped or each.wait_ns >= long_wait_ns)
@@ -192,7 +214,10 @@ def _failures(recording: Recording) -> list[tuple[Call, bool]]:
 
 @cached_per_recording
 def _load(recording: Recording) -> list[Call]:
-    """Return the operations of the load. Those that test the recovery after it meet a system that has had a rest."""
+    """Return the operations that were due by the planned end of the grace period.
+
+    Later operations only test the recovery. They meet a system that has had a rest, so they say nothing about overload.
+    """
     info = recording.info
     load_stop_ns = info.load_end_ns + to_ns(info.grace)
     return [call for call in workload_calls(recording) if call.due_ns <= load_stop_ns]

@@ -44,7 +44,7 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     start_ns: int
     end_ns: int
     is_cut_short: bool = False
-    """Whether it had an effect, and ended only through chaosctl's repair."""
+    """Whether the fault had an effect, and was still active when the repair at the end of `duration` ended it."""
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ class Side(msgspec.Struct, frozen=True):
 
     @property
     def homes(self) -> frozenset[str]:
-        """The homes of the clients on this side (`Call.home`)."""
+        """The homes of the clients on this side. A client's home is its node, or its region if no node serves there."""
         return self.nodes | self.client_regions
 
     @property
@@ -83,11 +83,14 @@ class Phases(msgspec.Struct, frozen=True):
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
     sides: tuple[Side, ...]
-    """In the order of their start."""
+    """The sides of all partitions, in the order of their start."""
     sides_by_node: dict[str, list[Side]]
     """The sides that a node was on, one after another."""
     are_nodes_peers: bool
-    """False for an application. Its nodes are different services, so a majority of them means nothing."""
+    """Whether the nodes are replicas of one system.
+
+    The nodes of an application are different services instead, so a majority of them means nothing.
+    """
 
     @classmethod
     def of(cls, recording: Recording) -> "Phases":
@@ -146,11 +149,16 @@ class Phases(msgspec.Struct, frozen=True):
         return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
 
     def cut_off_by_repair(self, spans: Sequence[Span], phase: str = ALL) -> list[Span]:
-        """Return the waits that might never have ended without chaosctl's repair. `spans` are waits of one kind.
+        """Return the waits that might never have ended if chaosctl had not repaired the faults.
 
-        Such a wait began before the repair, and was not over before it. Ordinary work is under way at that moment too.
-        So the wait must also be longer than each one that began and ended between the last fault's start and then.
-        Its parts before and after the faults are exact, so these phases have none.
+        `spans` are waits of one kind, such as the outages of a run. If a wait ended only because of the repair, its
+        measured length is just a lower bound.
+
+        A wait counts as cut off if it was still open at the repair. But ordinary short waits are open at that moment
+        too. So the wait must also be longer than every wait that began after the start of the last fault and ended
+        before the repair.
+
+        For the phases "before" and "after" the result is empty, because the parts of a wait in those phases are exact.
         """
         repaired = [fault for fault in self.faults if fault.is_cut_short]
         if not repaired or phase not in (ALL, FAULTS):
@@ -225,6 +233,7 @@ def _sides_of(recording: Recording, partitions: list[FaultPeriod]) -> list[Side]
     """
     nodes = recording.info.nodes
     regions = recording.info.regions
+    # Cut the run wherever a partition starts or ends. Within each of these spans, the same partitions are active.
     edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
     partitions_by_span: defaultdict[Span, list[FaultPeriod]] = defaultdict(list)
     for fault in partitions:
@@ -232,6 +241,7 @@ def _sides_of(recording: Recording, partitions: list[FaultPeriod]) -> list[Side]
         for span in pairwise(own_edges):
             partitions_by_span[span].append(fault)
 
+    # Find the groups of each span. A key is (the nodes of a group, the regions whose clients are on its side).
     spans_by_group: dict[tuple[frozenset[str], frozenset[str]], list[Span]] = {}
     for span, active_partitions in partitions_by_span.items():
         cuts = {(source, dest) for fault in active_partitions for source, dest in fault.row.cuts}

@@ -1,7 +1,9 @@
-"""The one rule for a majority. Sides of partitions, outages, checks and the default plan all ask it.
+"""Decides whether a group of nodes is a majority.
+
+Metrics, checks and the runner all use this one rule, so that they agree on which side of a partition should work.
 
 A majority is a group with enough of the nodes that vote at that time. Learners and other nodes without a vote do not
-count. Enough is the design's own quorum, which is usually more than half:
+count. The design's own quorum says how many are enough, which is usually more than half:
 
     voters n1 n2 n3, learners n4 n5     n1 n2 | n3 n4 n5     n1 and n2 are the majority
     voters n1 n2 n3 n4                  n1 n2 | n3 n4        neither side is, unless it has the tie-breaker
@@ -25,11 +27,13 @@ class Quorum(NamedTuple):
 
     voters: frozenset[str]
     to_decide: int
+    """How many voters a leader needs for a decision."""
     to_elect: int
-    """It differs from `to_decide` only with flexible quorums."""
+    """How many voters it takes to elect a leader. This differs from `to_decide` only with flexible quorums."""
     tie_breaker: str = ""
+    """The node whose side wins if the voters are split exactly in half, or "" if there is none."""
     leader: str = ""
-    """The node that has won the last election. A group that has it needs no new one."""
+    """The node that won the last election. A group that contains this node needs no new election."""
 
     @classmethod
     def more_than_half_of(cls, voters: Collection[str]) -> "Quorum":
@@ -48,8 +52,8 @@ class Quorum(NamedTuple):
 def quorum_at(recording: Recording, time_ns: int) -> Quorum:
     """Return the quorum at a time of the run.
 
-    For a design without one (see `RunInfo.has_quorum`), it is more than half of all nodes. That tells only which side
-    of a partition is the larger one, so that the design can be compared with others.
+    If the design has no quorum (see `RunInfo.has_quorum`), we use more than half of all nodes. That tells only which
+    side of a partition is the larger one, so that the design can be compared with others.
     """
     info = recording.info
     changes = _changes_of_members(recording)
@@ -68,7 +72,10 @@ def quorum_at(recording: Recording, time_ns: int) -> Quorum:
 
 @cached_per_recording
 def _changes_of_members(recording: Recording) -> list[tuple[int, list[str]]]:
-    """Return each time from which other members count. Committed ones are best, because a node may be out of date."""
+    """Return each change of the members, as (time, the members from then on).
+
+    We use the committed changes if the pattern reports them, because the view of a single node may be out of date.
+    """
     if recording.info.membership.changes_members:
         return [(change.time_ns, change.members) for change in committed_changes(recording)]
     return [(event.time, event.members) for event in events_of(recording, MembersChanged)]

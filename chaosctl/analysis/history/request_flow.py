@@ -7,7 +7,11 @@ An *exchange* is a command with its answer, a whole transaction, or a delivery w
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
 
-Some work refers to the request only by another key, such as the number of a row, and is not found under load.
+Some messages refer to the request only by another key, such as the number of a row. In a run under load, we cannot tell
+which request they belong to, so the path lacks them.
+
+A *trial* is a test of `explore` that sends one request with one fault. A trial also knows which data ended up wrong, so
+its path can mark the hops that touched this data.
 """
 
 from collections import defaultdict
@@ -34,8 +38,13 @@ MAX_DECIDING_COMMITS = 4
 """How many commits `_deciding_commits` picks before the fault, and again after it."""
 
 Fate = Literal["confirmed", "empty", "failed", "lost", "unknown"]
+"""What became of a call.
+
+Its receiver "confirmed" it, found no row or value ("empty"), or answered with an error ("failed"). A "lost" call never
+arrived. In all other cases the fate is "unknown".
+"""
 _FATES: dict[str, Fate] = {"": "confirmed", "empty ": "empty", "error ": "failed"}
-"""By the start of the answer's label."""
+"""The fate of a call, by what precedes "answer to" in the label of its answer, as in "error answer to COMMIT"."""
 
 
 class Hop(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,7 +64,7 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     is_hit: bool
     """Whether a fault met it or its answer."""
     is_deciding: bool
-    """Whether it commits a write to what is wrong, or is the last commit before the fault."""
+    """Whether the message is a commit that may explain the outcome of the request (see `_deciding_commits`)."""
     is_answer: bool
     commits: bool
     """Whether it asks for a lasting change, or confirms one."""
@@ -67,7 +76,10 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     is_routine: bool
     """Whether it tells a reader nothing: a BEGIN or a plain confirmation that arrived."""
     is_clue: bool
-    """Whether it writes what a trial has left wrong, or is the first of its kind to read that."""
+    """Whether the message touches data that was wrong at the end of a trial.
+
+    Every write of such data is a clue. Of several reads with the same sender, receiver and label, only the first is.
+    """
 
     @property
     def is_read(self) -> bool:
@@ -75,7 +87,7 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Step = Hop | FaultPeriod
-"""A fault is a step of its own if it hit none of the messages."""
+"""One entry of a path: a message, or a fault. A fault that hit a message appears in that `Hop` instead."""
 
 
 class RequestFlow(NamedTuple):
@@ -97,9 +109,13 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
 
 
 def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
-    """Return the flow of the first request in the evidence of a check, or else of the first since a fault began.
+    """Return the flow of the request that a report shows as its example.
 
-    It is None if the run has no application, or if no message carried that ID. Raises BadInput for a damaged log.
+    If the run has finished a trial, the request comes from its trials. Otherwise we take the first request in the
+    evidence of the `failed` check, or else the first request after a fault began.
+
+    Return None if the run has no application, or if no message carried the request's ID. Raises BadInput for a damaged
+    log.
     """
     if recording.info.workload != "application":
         return None
@@ -161,7 +177,11 @@ def _ids_of_request(recording: Recording, request_id: str) -> set[str]:
 
 
 def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[JoinedMessage]:
-    """Return the messages of a request's exchanges. The ID may appear late in one, so this reads the log twice."""
+    """Return all messages of the exchanges that carry one of these IDs.
+
+    The ID may appear only late in an exchange. So we read the log twice: first for the exchanges, then for their
+    messages.
+    """
     first_with_id: dict[_Exchange, MessageRow] = {}
     for row in recording.messages():
         if request_ids.intersection(row.ids):
@@ -243,7 +263,10 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[JoinedM
 
 
 class Annotator:
-    """Says what the hops of a flow are called, and which of them matter. A trial knows more, and has a subclass."""
+    """Says what the hops of a flow are called, and which of them matter.
+
+    This class knows nothing about retries or wrong data. Trials do, and supply that knowledge in a subclass.
+    """
 
     def __init__(self, recording: Recording) -> None:
         self._services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
@@ -318,8 +341,8 @@ def _hops_of(messages: Sequence[JoinedMessage], faults: Sequence[FaultPeriod], a
 def _deciding_commits(messages: Sequence[JoinedMessage], annotator: Annotator) -> set[int]:
     """Return the IDs of the commits that may explain the outcome.
 
-    One is the last commit before the fault. The others are the nearest ones on either side of the fault whose exchange
-    met a fault, or wrote data that is wrong in the end.
+    The last commit before the fault always counts. Another commit counts if its exchange met a fault, or wrote data
+    that is wrong in the end. Of these commits, we keep the few that are nearest to the fault, before it and after it.
     """
     suspect_exchanges = set()
     for message in messages:
@@ -347,7 +370,7 @@ def _fate_of(call: JoinedMessage, faults: Sequence[FaultPeriod]) -> Fate:
         return "lost" if call.is_lost else "unknown"
     prefix, _, _ = call.answer.sent.type.partition("answer to ")
     fate = _FATES.get(prefix, "unknown")
-    # A server that does not sync forgets what it has confirmed.
+    # A confirmation proves nothing if the receiver crashed afterwards, because it may not have synced the change.
     crashes = [fault for fault in faults if fault.row.is_crash_start and call.sent.dest in fault.row.targets]
     if fate == "confirmed" and any(call.sent.time <= crash.start_ns for crash in crashes):
         return "unknown"

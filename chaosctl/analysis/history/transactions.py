@@ -39,7 +39,7 @@ class Doubt(NamedTuple):
 
     prepare: Prepared
     outcome: Committed | Aborted | None
-    """None if the doubt lasted until the end of the run."""
+    """The commit or abort that ended the doubt, or None if the branch was still in doubt at the end of the run."""
 
 
 class Branch(msgspec.Struct):
@@ -125,7 +125,7 @@ class DistributedTransaction(msgspec.Struct):
         return any(event.time <= time_ns for event in (*self.events_of_type(Committed), *commit_decisions))
 
     def is_under_way(self, cutoff_ns: int) -> bool:
-        """Return whether it is unfinished, but not yet overdue: it was active after the cutoff.
+        """Return whether the transaction is unfinished, but not yet overdue: it was active after the cutoff.
 
         A transaction that was already decided by the cutoff gets no more time. See `settled_by_ns`.
         """
@@ -197,10 +197,13 @@ def last_activity_ns(recording: Recording) -> dict[str, int]:
 
 
 def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[Call]:
-    """Leave out one failure for each transaction that was aborted meanwhile because it waited too long for a lock.
+    """Return the calls, except those that failed only because of a conflict over a lock.
 
-    Such conflicts happen in a healthy system too. But there one client gets the lock, so a failure is left out only if
-    some operation of its kind has succeeded.
+    Even a healthy system aborts a transaction that has waited too long for a lock. Calls have no transaction ID, so we
+    match each such abort with one failed call that was open at that time, and leave this call out.
+
+    In a healthy system, some client does get the lock. So a failed call is left out only if another call of the same
+    operation has succeeded.
     """
     decisions = node_events(recording, "decided")
     aborts_ns = sorted(row.time for row in decisions if row.fields.get("cause") == "lock-timeout")
@@ -222,7 +225,7 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
 
 def _add_branches(transactions: dict[str, DistributedTransaction], node: str, events: list[TransactionEvent]) -> None:
     """Add one participant's events, in the order of emission, to its branch of each transaction."""
-    # A node may get a prepare twice, and refuse one copy. Its yes to the other binds it, so we skip the refusal.
+    # A node may get the same prepare twice, and vote yes once and no once. The yes binds the node, so we skip the no.
     voted_yes = {event.gid for event in events if isinstance(event, Prepared | ReadOnly)}
     for event in events:
         transaction = transactions.setdefault(event.gid, DistributedTransaction(event.gid))

@@ -31,7 +31,7 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural
 
 CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
-"""The checks that take a model. They get the whole history, even if it has many keys."""
+"""The checks that take the model of the data type. They split a history by key themselves, so they get all of it."""
 
 
 class CheckedHistory(msgspec.Struct, frozen=True):
@@ -66,6 +66,7 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         recording = replace(imported.recording, operations=imported.by_time)
         by_time = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
         results = {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
+    # The times contradict the order of the rows, but give no valid history. (None means that the two orders agree.)
     elif imported.by_time == []:
         why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
         results = dict.fromkeys(results, untested(why))

@@ -100,7 +100,7 @@ RW_REGISTER = DataType(
 DATA_TYPES = {
     "long-fork": replace(RW_REGISTER, fits=shapes.is_long_fork, fallback_check="long-fork"),
     "owner-aware-mutex": _lock_type(OwnerAwareMutex, is_likely=shapes.has_named_owners),
-    # We never assume that a lock is reentrant. If it is not, an owner that acquires it twice has found a bug.
+    # We never assume that a lock is reentrant, because that would hide the bug of a plain lock that is granted twice.
     "reentrant-mutex": _lock_type(ReentrantMutex, is_likely=lambda _calls: False),
     "register": _object_type(Register, *SESSION_CHECKS),
     "cas-register": _object_type(Register, *SESSION_CHECKS),
@@ -171,7 +171,8 @@ EXPECTED_VALUES = {
 def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
     """Return the `requested` data type, or else the first one that fits the calls and supports `checks`.
 
-    Raises BadInput if none fits, the requested one does not, or nothing tells several apart.
+    Raises BadInput if no data type fits, if the requested type does not fit, or if the history has only reads and could
+    be of several types.
     """
     operations = {call.invoked.f for call in calls}
     fitting_types = []
@@ -185,12 +186,13 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     best_guess = None
     if types_with_checks:
         best_guess = types_with_checks[0]
-    elif likely_types:  # It lacks a check, but the error below can then name it.
+    elif likely_types:  # This type lacks a requested check. `_require_support` below tells the user which.
         best_guess = likely_types[0]
 
     reads_collections = operations == {"read"} and any(isinstance(call.result, dict | list) for call in calls)
     if requested is None and reads_collections and len(types_with_checks) > 1:
-        # Any value fits a register. Only the operations that change it would tell it from a bank or a set.
+        # A read of a list or a map may come from a set or a bank, but also from a register, which can hold any value.
+        # Only the updates would tell these types apart.
         raise BadInput(f"{path}: the history has only reads. Choose with --model: {', '.join(types_with_checks)}.")
 
     name = requested or best_guess

@@ -47,7 +47,7 @@ MAX_DIAGNOSTICS = 20
 
 EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
-"""EDN starts with brackets too. Only JSON has a quoted key that a colon follows."""
+"""Matches the start of a JSON history. EDN starts with brackets too, but only JSON has a colon after a quoted key."""
 
 
 @dataclass
@@ -60,11 +60,15 @@ class ImportedHistory:
     initial: Any = None
     """The value of an unwritten key, if the format defines one."""
     has_times: bool = True
-    """False if the file has no times, so that only the order of rows means something."""
+    """Whether the rows of the file have times. Without times, only the order of the rows means something."""
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the import had to assume."""
     by_time: list[Operation] | None = None
-    """Only if the times contradict the order of the rows: the result of `operations_by_time`."""
+    """The operations sorted by time, if the times contradict the order of the rows.
+
+    It is None if the two orders agree. It is an empty list if sorting by time gives no valid history, for example
+    because an operation would end before it begins.
+    """
 
 
 def import_history(path: Path) -> ImportedHistory:

@@ -136,8 +136,9 @@ def has_named_owners(calls: list[Call]) -> bool:
 def with_owners(recording: Recording) -> Recording:
     """Return the history with each value as [owner, token], the form that `OwnerAwareMutex` expects.
 
-    A call that names no owner gets the last one that its process names. If no call of the whole history names an
-    owner, each process is its own owner. What remains unknown is None. Here one process sends both operations:
+    If a call names no owner, we use the last owner that any call of the same process names. If no call of the whole
+    history names an owner, each process is its own owner. An owner or token that is still unknown becomes None. In this
+    example, one process sends both operations:
 
         acquire    request null    answer {"client": "a", "fence": 7}    becomes ["a", 7]
         release    request null    answer null                           becomes ["a", null]

@@ -93,7 +93,10 @@ def position_in_reports(name: str) -> int:
 
 
 def depends_on_time(name: str) -> bool:
-    """Return whether a slow machine can make this metric worse in a correct system. For a user's own, assume so."""
+    """Return whether a slow machine can make this metric worse in a correct system.
+
+    For a metric that the user wrote, we assume that it can.
+    """
     return name not in METRICS or getattr(load(name), "depends_on_time", True)
 
 

@@ -201,17 +201,19 @@ class Overdrawn:
 
 
 class LostWrite(NamedTuple):
-    """When a lost write was acknowledged, and the index of a row of its operation. A broker's message has none."""
+    """A write that was acknowledged at `time_ns`, and later lost."""
 
     time_ns: int
     row_index: int | None
+    """The index of a row of its operation in the history, or None for a message that a broker lost."""
 
 
 class Losses(NamedTuple):
-    """The writes that were lost, of `samples` that could have been. Without samples, the run does not show losses."""
+    """The lost writes of a run."""
 
     writes: list[LostWrite]
     samples: int
+    """How many writes could have been lost. 0 means that the run cannot show whether any write was lost."""
     is_lower_bound: bool = False
     unidentified: int = 0
     """The number of further lost writes. The run does not show which ones they are."""
@@ -234,8 +236,9 @@ def lost_writes(recording: Recording) -> Losses:
 def _lost_effects(recording: Recording, *, is_conclusive: bool) -> Losses:
     """Return the acknowledged operations of an application whose effects are incomplete at the end.
 
-    An effect is something that an operation must leave behind, such as a row, and a trace has the effects of one
-    operation. Unless the last look at them `is_conclusive`, a missing effect may only be late, and we report no value.
+    An *effect* is something that an operation must leave behind, such as a row, and a *trace* has the effects of one
+    operation. `is_conclusive` says whether the runner waited long enough to call a missing effect lost. If it did not,
+    missing effects may only be late, so the metric gets no value.
     """
     traces = [trace for trace in final_traces(recording) if trace.is_acknowledged]
     rows = [trace.attempt.row for trace in traces if trace.attempt and trace.is_incomplete]
@@ -250,6 +253,7 @@ def _lost_values(recording: Recording) -> Losses:
     if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
         return Losses([], samples=0)
     samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+    # The reads of a counter, for example, show how many writes are lost, but not which ones.
     if visibility.is_guess:
         return Losses([], samples, is_lower_bound=not visibility.is_exact, unidentified=len(visibility.lost))
     lost = [LostWrite(write.call.ended_ns, write.call.invoked.index) for write in visibility.lost]

@@ -82,7 +82,10 @@ class _Traffic(NamedTuple):
 
 @cached_per_recording
 def _count_traffic(recording: Recording) -> _Traffic | None:
-    """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
+    """Count the messages between different nodes, in one pass over the log.
+
+    Return None if the run has no message log, or if the nodes' messages do not pass through chaosctl.
+    """
     observed = Observed(recording)
     nodes = frozenset(recording.info.nodes)
     traffic = _Traffic(by_phase=Counter(), by_type=Counter())

@@ -1,4 +1,17 @@
-"""For how long the system was down, and how much of that came after its faults. Both read the gaps of `outages.py`."""
+"""The metrics `downtime` and `recovery-time`: for how long the system was down, and for how long after a fault.
+
+Both are computed from *gaps*. A gap is the time between two answers to a group of clients. It contains an *outage* if
+more operations were *missed* in it, by failing or having to wait, than chance explains. Clients test the system only
+when they send something, so the length of an outage is known only within two bounds:
+
+    answers      |   |                        |   |
+    missed              x    x   x    x
+    at_least            [-------------]
+    the outage          [---------------------]
+    at_most          [------------------------]
+
+`gaps.py` finds the gaps, and `outages.py` chooses the groups of clients.
+"""
 
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
@@ -49,7 +62,10 @@ class Downtime:
             if gaps := outages_of(observed.recording).select(selection, fault):
                 longest = downtime_of(gaps, observed.phases, selection.phase)
                 samples = len(by_slice.get(selection, ()))
-                if selection.f:  # The gaps are those of all kinds, but a rare kind could overlook a longer outage.
+                # The gaps come from all kinds of operations together. If this slice has one kind that clients rarely
+                # send, a longer outage of that kind could hide between two of its operations. So we raise the upper
+                # bound to a few times the mean interval between them.
+                if selection.f:
                     spans = observed.phases.spans(FAULTS if selection.side else selection.phase)
                     unseen_s = min(1, IDLE_INTERVALS / samples) * total_length_ns(spans) / NS_PER_S
                     at_least_s, _ = longest.extra["bounds"]
@@ -100,8 +116,9 @@ def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> 
     value = MeasuredValue(longest.seconds, extra={"bounds": [at_least_ns / NS_PER_S, at_most_ns / NS_PER_S]})
     if outages := notable_outages(gaps):
         value.extra |= {"outages": len(outages), "total_s": sum(outage.seconds for outage in outages)}
-    # Even a short outage may have gone on to become the longest.
-    # One that begins only with the repair, as when the old leader returns, was not ended by it.
+    # The value is only a lower bound if an outage was cut off, either by the end of the load or because chaosctl
+    # repaired the faults. That holds even for a short outage, which might have gone on to become the longest. An outage
+    # that begins only with the repair, as when the old leader returns, does not count as cut off.
     waits = [(gap.start_ns, gap.latest_end_ns) for gap in gaps if gap.missed]
     if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair(waits, phase):
         value.mark_as_lower_bound()
@@ -109,7 +126,11 @@ def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> 
 
 
 def recoveries_of(recording: Recording) -> list[Gap]:
-    """Return what any clients suffered after the end of each fault, as outages that last from that end."""
+    """Return the recoveries from the faults, each as a gap that begins at the end of a fault.
+
+    If a fault ends at 4 s and some clients have an outage from 4.2 s to 4.5 s, the recovery lasts from 4 s to 4.5 s.
+    Two kinds of gap without an outage are returned too. They can raise only the upper bound of the recovery time.
+    """
     demand = demand_of(recording)
     calm_spans = demand.phases.spans(AFTER)
     recoveries = []
@@ -131,7 +152,11 @@ def recoveries_of(recording: Recording) -> list[Gap]:
 
 
 def _gaps_of_any_clients(recording: Recording) -> Iterator[Gap]:
-    """Yield the gaps of the system and of each node's clients, unless they missed only what had never been served."""
+    """Yield the gaps of the whole system, and the gaps of each node's clients.
+
+    A gap is left out if it missed only operations that were not served before the faults either, such as writes to a
+    replica.
+    """
     demand = demand_of(recording)
     outages = outages_of(recording)
     gaps = list(outages.of_system)

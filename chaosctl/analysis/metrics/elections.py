@@ -41,7 +41,8 @@ class Elections:
         if observed.recording.info.leader_event is None:
             return []
         elections_ns = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
-        return counts_by_phase(observed, elections_ns, samples=1)  # The run is the one sample, so 0 is a value too.
+        # Without samples, a metric has no value. We count the run as one sample, so that 0 elections are reported too.
+        return counts_by_phase(observed, elections_ns, samples=1)
 
 
 class DualLeaderTime:
@@ -64,7 +65,8 @@ class DualLeaderTime:
         recording = observed.recording
         certain_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording)]
         possible_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording, with_silent=True)]
-        # chaosctl chose when these faults end, so an overlap that lasted until then might have gone on for ever.
+        # chaosctl itself decides when to end a fault that waits for a takeover. If two nodes still led at that moment,
+        # they might have gone on for ever, so the measured time is only a lower bound.
         repairs_ns = [failure.fault.end_ns for failure in leader_failures(recording)]
         lasted_until_repair = False
         for start_ns, end_ns in certain_spans:
@@ -171,7 +173,10 @@ class DamagingWrites:
 
 
 class _Convergence(TypedDict):
-    """An entry of `extra.each`. It has `leader` if exactly one remained, otherwise `at_least`."""
+    """How the leadership settled after one partition. This is an entry of the metric's `extra.each`.
+
+    If exactly one leader remained, `leader` names it. Otherwise `at_least` is true, and `seconds` is a lower bound.
+    """
 
     fault: str
     seconds: float
@@ -203,10 +208,11 @@ def _convergence_after(observed: Observed, partition: FaultPeriod) -> _Convergen
 
 
 def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
-    """Return from when a healed partition is no longer the cause of changes in leadership.
+    """Return until when we attribute changes of leadership to the partition that healed at `healed_ns`.
 
-    That is the next partition, the next fault that starts under a single leader, or the end of the run. Another
-    fault that starts under two leaders or none does not count, because the nodes are still recovering from this one.
+    We stop at the next partition, at the next fault that starts while exactly one node leads, or at the end of the run.
+    If a fault of another kind starts while two nodes or none lead, we go on, because the nodes are still recovering
+    from the healed partition.
     """
     faults = observed.phases.faults
     for fault in faults[bisect_right(faults, healed_ns, key=attrgetter("start_ns")) :]:

@@ -9,11 +9,12 @@ if it failed or had to wait. A gap is an *outage* if chance does not explain its
     the outage          [---------------------]
     at most          [------------------------]
 
-A failure proves only that the system was down when the operation was sent, because how long it then waited was its
-client's choice. So the bounds depend on the rate, and not on the timeout. A gap that is no outage may still hide a
-short one, so it has an upper bound too.
+Clients see the system only when they ask, so each outage has a lower and an upper bound. A failure proves only that
+the system was down when the operation was sent, because the client chose how long to wait. So the bounds depend on the
+rate, and not on the timeout. A gap without a proven outage may still hide a short outage, so it has an upper bound too.
 
-If only some operations fail, as with a dead shard, the streaks among them are no outages: see `degradation.py`.
+The operations that are missed in one gap form a *streak*. If only a share of the operations fails, as with a dead
+shard, streaks arise by chance. The system is then *degraded*, which is not an outage: see `degradation.py`.
 """
 
 from bisect import bisect_left, bisect_right
@@ -31,21 +32,25 @@ from chaosctl.analysis.metrics.demand import Demand
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MIN_CHANCE = 0.001
-"""What is less likely than this is no chance."""
+"""A streak counts as an outage if the probability that it arose by chance is below this."""
 
 STRAY_CHANCE = 0.05
 """The share of operations that even a healthy system may miss. So it takes `MIN_MISSED` in a row to show an outage."""
 
 MIN_MISSED = 3
+"""The length of the shortest streak whose probability in a healthy system is below `MIN_CHANCE`."""
 
 HUNG_FACTOR = 20
 """An operation that waits for this many times its usual latency says as much as `MIN_MISSED` failures."""
 
 NEARBY_GAPS = (5, 20)
-"""So many gaps around a streak show how well the system served then. The fewer suit a short partial outage."""
+"""How many gaps on each side of a streak we look at, to estimate how well the system served at that time.
+
+Both numbers are tried. The smaller number suits a system that was degraded only briefly.
+"""
 
 MIN_STREAKS = 3
-"""With so many streaks close together, a system serves only a share of its operations. Fewer are single outages."""
+"""With this many streaks close together, a system counts as degraded. Fewer streaks count as separate outages."""
 
 IDLE_INTERVALS = 4
 """Clients have stopped asking if they send nothing for this many times the mean interval between two operations."""
@@ -58,13 +63,15 @@ class Gap(NamedTuple):
     """The time between two answers, and the outage in it. Without an outage, `start_ns` equals `end_ns`."""
 
     at_most: Span
+    """The upper bound of the outage, which is the whole time without an answer."""
     at_least: Span
+    """The lower bound of the outage, which is the time for which operations prove that the system was down."""
     start_ns: int
     end_ns: int
     missed: Sequence[Call] = ()
-    """In the order in which they were due."""
+    """The operations that were missed in this gap, in the order in which they were due."""
     f: str = ""
-    """The kind of operation, if other kinds got answers meanwhile."""
+    """The kind of operation that was missed, such as "write", if other kinds got answers meanwhile. Otherwise ""."""
     is_open: bool = False
     """Whether its outage lasted until the load ended."""
 
@@ -89,7 +96,10 @@ class Gap(NamedTuple):
         return self._replace(at_least=(self.start_ns, self.start_ns), end_ns=self.start_ns, is_open=False)
 
     def within(self, spans: Sequence[Span]) -> Iterator["Gap"]:
-        """Yield its parts within sorted, disjoint spans. A part has an outage only if an operation proves one there."""
+        """Yield the parts of this gap that lie within sorted, disjoint spans.
+
+        A part keeps its share of the outage only if it overlaps the proven time, `at_least`.
+        """
         for since_ns, until_ns in clip_span(self.at_most, spans):
             first_ns, last_ns = max(since_ns, self.at_least[0]), min(until_ns, self.at_least[1])
             part = self._replace(
@@ -103,9 +113,10 @@ class Gap(NamedTuple):
 
 
 def find_gaps(demand: Demand, calls: Sequence[Call], *, is_one_node: bool) -> list[Gap]:
-    """Return the gaps of some operations, which are sorted by their due time.
+    """Return the gaps between the answers to `calls`, which must be sorted by their due time.
 
-    These are the gaps of all of them together, and those in which one kind was missed while others worked.
+    We first look at all operations together. Then we look at each kind of operation by itself, because answers to reads
+    would hide an outage of writes.
     """
     idle_ns = IDLE_INTERVALS * (calls[-1].due_ns - calls[0].due_ns) // len(calls)
     answers_to = partial(_Answers, demand, idle_ns=idle_ns, is_one_node=is_one_node)
@@ -131,7 +142,7 @@ def find_gaps(demand: Demand, calls: Sequence[Call], *, is_one_node: bool) -> li
 
 
 def notable_outages(gaps: Iterable[Gap]) -> list[Gap]:
-    """Return the outages to list and count, in order. Of those that overlap, the longest stands for all."""
+    """Return the outages that reports list and count, in order. Where outages overlap, only the longest is kept."""
     outages: list[Gap] = []
     for gap in sorted((gap for gap in gaps if gap.end_ns - gap.start_ns >= MIN_NOTABLE_NS), key=attrgetter("start_ns")):
         if outages and gap.start_ns < outages[-1].end_ns:
@@ -142,14 +153,19 @@ def notable_outages(gaps: Iterable[Gap]) -> list[Gap]:
 
 
 def _gaps_of_single_kinds(demand: Demand, by_kind: dict[str, "_Answers"], explained: set[int]) -> Iterator[Gap]:
-    """Yield the gaps in which one kind of operation was missed, as when writes hang while reads work."""
+    """Yield the gaps in which one kind of operation was missed, as when writes hang while reads work.
+
+    `explained` has the indexes of the operations that were missed in a general outage, which hit all kinds.
+    """
     for f, answers in by_kind.items():
         for number, missed in answers.missed.items():
-            # A rare kind has long gaps around every outage. So only what it has missed beyond those can show its own.
+            # A kind that is rarely sent has a long gap around every general outage. So only the operations that were
+            # missed outside the general outages can show an outage of this kind alone.
             own = [call for call in missed if call.invoked.index not in explained]
             if not own:
                 continue
-            # An operation that hung through an outage of all kinds says no more than any other.
+            # `evidence` gives extra weight to an operation that hung. If this gap contains a general outage, that
+            # outage may explain the hang, so each operation counts only once.
             evidence = answers.evidence(number, own) if len(own) == len(missed) else own
             gap = answers.as_outage(number)._replace(f=f)
             # If any kind had such streaks nearby, the system was only degraded.
@@ -158,8 +174,9 @@ def _gaps_of_single_kinds(demand: Demand, by_kind: dict[str, "_Answers"], explai
                 yield gap
                 continue
 
-            # It is no proven outage, but it may be one, and then raises the upper bound.
-            # In a healthy system, one bad operation is enough for that. A degraded one has them all the time.
+            # No outage is proven. If an outage is still plausible, we keep the gap so that it raises the upper bound.
+            # In a healthy system, one operation that failed or hung makes it plausible. A degraded system has such
+            # operations all the time, so it takes several.
             needed_count = 1 if chance <= STRAY_CHANCE else MIN_MISSED
             if sum(_has_suffered(demand, call) for call in own) >= needed_count:
                 yield gap.without_outage()
@@ -176,7 +193,7 @@ class _Answers:
         self._spans = list(pairwise([max(demand.startup_end_ns, calls[0].due_ns), *times_ns, end_ns]))
 
         self.missed: defaultdict[int, list[Call]] = defaultdict(list)
-        """By the number of their gap."""
+        """The missed operations, by the number of their gap. A gap in which nothing was missed has no entry."""
         for call in calls:
             expected_ns = self._expected_ns(call)
             number = bisect_right(times_ns, expected_ns)
@@ -197,22 +214,25 @@ class _Answers:
         has_waited = expected_ns + self._demand.usual_latency_ns(call) < until_ns <= call.ended_ns
         if not (has_waited or self._demand.is_affected(call)):
             return False
-        if number in self.missed:  # A brief wait long after a failure does not prolong its outage.
+        # A brief wait long after a failure must not prolong the outage. So a slow answer joins a streak only if it took
+        # at least as long as the pause since the previous missed operation.
+        if number in self.missed:
             return call.due_ns - self.missed[number][-1].ended_ns <= call.elapsed_ns
         return True
 
     def longest_quiet_gaps(self) -> list[Gap]:
-        """Return the gaps that missed nothing, but only the longest between any two starts or ends of faults.
+        """Return the longest of the *quiet* gaps, in which no operation was missed.
 
-        Nobody asked in such a gap, so it shows only how short an outage the rate could overlook. An unusually long one
-        counts in full only where a fault starts or ends, because that is where outages begin.
+        Nobody asked during a quiet gap, so it shows only how long an outage could have gone unnoticed. The starts and
+        ends of faults cut the run into periods, and we keep the longest gap within each period. It is shortened to
+        `idle_ns`. A gap that crosses into another period counts in full, because that is where outages begin.
         """
         edges_ns = self._demand.phase_edges_ns
         longest: dict[tuple[int, int], Span] = {}
         for number, (since_ns, until_ns) in enumerate(self._spans):
             if number in self.missed:
                 continue
-            # The edges cut the run into periods. These are the numbers of those in which the gap begins and ends.
+            # The numbers of the periods in which the gap begins and ends.
             periods = bisect_left(edges_ns, since_ns), bisect_left(edges_ns, until_ns)
             length_ns = until_ns - since_ns
             if periods[0] == periods[1]:
@@ -223,7 +243,10 @@ class _Answers:
         return [Gap((since, until), (since, since), since, since) for since, until in longest.values()]
 
     def as_outage(self, number: int) -> Gap:
-        """Return a gap with the outage that its missed operations show, unless they are chance."""
+        """Return the gap with this number, on the assumption that its missed operations show an outage.
+
+        This method only finds the start, the end and the bounds. The caller tests the assumption with `chance_of`.
+        """
         since_ns, until_ns = self._spans[number]
         missed = _without_pause(self.missed[number], self._idle_ns)
         start_ns = min(until_ns, max(since_ns, self._demand.attributed_time_ns(missed[0])))
@@ -236,20 +259,26 @@ class _Answers:
 
         if self._ends_with_wait(number, missed):
             end_ns = until_ns
-            # If clients hang and send nothing more, another node may long have been ready to serve them.
+            # An operation waited until the end of the gap. That proves an outage up to the end only if there is no
+            # other node, or if clients kept asking. Otherwise another node may long have been ready to serve them.
             if self._is_one_node or until_ns - last_ns <= self._idle_ns:
                 last_ns = until_ns
         else:
             # The outage counts only for as long as clients went on asking. Without a rate, they ask while they wait.
             asked_until = self._expected_ns if self._demand.has_rate else attrgetter("ended_ns")
             end_ns = min(until_ns, max(last_ns, *map(asked_until, missed)) + self._idle_ns)
-        # The end of the load alone may let an overloaded system answer again.
+        # The outage is open if no answer ends it. It is also open if operations failed and the next answer came only
+        # after the load, because the end of the load alone may let an overloaded system answer again.
         has_failed_to_end = until_ns >= self._demand.end_ns and not all(call.is_answered for call in missed)
         is_open = has_failed_to_end or number == len(self._answers)
         return Gap((since_ns, until_ns), (first_ns, last_ns), start_ns, end_ns, self.missed[number], is_open=is_open)
 
     def _last_failed_probe_ns(self, unsent: list[Call], since_ns: int) -> int:
-        """Return until when probes prove an outage. In a long one, the runner holds the load back, and only probes."""
+        """Return until when failed probes prove that an outage went on, or `since_ns` if no probe does.
+
+        In a long outage, the runner holds the load back and sends only probes. The `unsent` operations prove nothing,
+        so we use the probes of the same kind of operation at the same node.
+        """
         routes = {(call.invoked.f, call.home) for call in unsent}
         last_ns = since_ns
         for probe in self._demand.probes:
@@ -260,7 +289,11 @@ class _Answers:
         return last_ns
 
     def evidence(self, number: int, missed: list[Call]) -> list[Call]:
-        """Return operations that a gap has missed, with the first one several times if it hung."""
+        """Return the streak by which `chance_of` should judge these missed operations of a gap.
+
+        One long hang says as much as several failures. So if the first operation hung, it is repeated until the streak
+        has `MIN_MISSED` entries.
+        """
         first = missed[0]
         waited_ns = min(self._spans[number][1], first.ended_ns) - first.invoked.time
         has_hung = waited_ns > _hung_ns(self._demand, first)
@@ -270,13 +303,16 @@ class _Answers:
         return missed
 
     def chance_of(self, streak: Sequence[Call], gap: Gap) -> float:
-        """Return how likely a system that serves as it did around a gap is to miss this streak of operations.
+        """Return the probability that this streak arose by chance, given how well the system served around the gap.
 
-        If half of all operations fail, five in a row will sooner or later. But failures at the clients of one dead node
-        do not explain those of other clients, nor failures after one fault those after the next. And answers that are
-        a little slow do not explain a long silence.
+        If half of all operations fail, then five in a row will fail sooner or later. So we estimate from nearby streaks
+        which share of the operations fails. Only comparable failures can explain the streak:
+
+        - Failures at the clients of one dead node do not explain failures at other clients.
+        - Failures after one fault do not explain failures after the next fault.
+        - Answers that are a little slow do not explain a long silence.
         """
-        chances = [STRAY_CHANCE ** len(streak)]  # That of a healthy system.
+        chances = [STRAY_CHANCE ** len(streak)]  # The probability in a healthy system.
         for reach in NEARBY_GAPS:
             numbers = self._gaps_like(streak[0], gap, reach)
             if len(numbers) < MIN_STREAKS:
@@ -294,7 +330,10 @@ class _Answers:
         return max(chances)
 
     def _gaps_like(self, example: Call, gap: Gap, reach: int) -> list[int]:
-        """Return the numbers of the nearby gaps that missed an operation about as badly, and after the same fault."""
+        """Return the numbers of the gaps, up to `reach` gaps away, that missed an operation comparable to `example`.
+
+        An operation is comparable if it followed the same fault, and either failed or waited more than half as long.
+        """
         wait_ns = gap.end_ns - gap.start_ns
         if example.is_answered:
             wait_ns = min(wait_ns, example.elapsed_ns)
@@ -323,10 +362,11 @@ class _Answers:
 
 
 def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
-    """Estimate how likely each operation is to be missed, from streaks that have so many answers between them."""
+    """Estimate the probability that an operation is missed, from streaks with `answer_count` answers between them."""
     missed_count = sum(map(len, streaks))
     count = missed_count + answer_count
-    # For independent failures, both shares are the same. The second is lower if the streaks are real outages.
+    # There are two estimates: the share of missed operations, and the share of answers that a streak follows. They
+    # agree if failures are independent. The second estimate is lower if the streaks are real outages.
     share = min(missed_count / count, len(streaks) / answer_count)
     return (share * count + MIN_MISSED) / (count + MIN_MISSED)  # A small sample may flatter, so we add a few failures.
 
@@ -336,13 +376,20 @@ def _hung_ns(demand: Demand, call: Call) -> int:
 
 
 def _has_suffered(demand: Demand, call: Call) -> bool:
-    """Return whether a missed operation failed or hung, unless a fault caught it under way, as it may any kind."""
+    """Return whether a missed operation failed or hung, and so hints at an outage of its kind.
+
+    An operation that a fault caught under way does not count, because that can happen to operations of any kind.
+    """
     is_bad = demand.is_unserved(call) or call.elapsed_ns > _hung_ns(demand, call)
     return is_bad and demand.attributed_time_ns(call) == call.due_ns
 
 
 def _without_pause(missed: list[Call], idle_ns: int) -> list[Call]:
-    """Return the most operations in a row between which clients did not stop asking, as in a stage with a rate of 0."""
+    """Return a part of a streak during which the clients kept asking.
+
+    Clients may pause, as in a stage with a rate of 0, and nothing is known about the system in that time. So we cut the
+    streak at such a pause, and keep the part with more operations.
+    """
     pauses_ns = [later.due_ns - earlier.ended_ns for earlier, later in pairwise(missed)]
     pause_ns = max(pauses_ns, default=0)
     interval_ns = (missed[-1].due_ns - missed[0].due_ns - pause_ns) / len(missed)

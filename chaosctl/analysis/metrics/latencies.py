@@ -43,7 +43,11 @@ class Percentile(NamedTuple):
 
 
 class Latencies:
-    """The distribution of one slice. `cut_off` has the waits of the answers that only chaosctl's repair let through."""
+    """The distribution of the latencies in one slice.
+
+    chaosctl repairs the faults that are still active at the end, and some operations might never have been answered
+    without that repair. `cut_off` has the span of each such operation, whose latency is only a lower bound.
+    """
 
     def __init__(self, samples: Sequence[Sample], cut_off: set[Span], *, was_any_served: bool) -> None:
         self._was_any_served = was_any_served
@@ -63,8 +67,12 @@ class Latencies:
     def percentile(self, percent: float) -> Percentile | None:
         """Return a percentile above 0 and up to 100, or None if no operation was answered or timed out."""
         answers = self._answers
-        answers_ns = _percentile([answers], percent)
-        counted = [each for each in self._failures if each.call.has_timed_out or each.call.latency_ns > answers_ns]
+        percentile_of_answers_ns = _percentile([answers], percent)
+        counted = [
+            each
+            for each in self._failures
+            if each.call.has_timed_out or each.call.latency_ns > percentile_of_answers_ns
+        ]
         waits = _Distribution.of([(waited_ns(sample.call), sample.weight) for sample in counted])
         latency_ns = _percentile([answers, waits], percent)
         if latency_ns == inf:
@@ -123,13 +131,14 @@ def _has_given_up(call: Call, slow_ns: float) -> bool:
 
 
 class _Distribution(NamedTuple):
-    """`cumulative_weights[i]` is the weight of all samples up to `sorted_ns[i]`."""
+    """Weighted latencies. `cumulative_weights[i]` is the weight of all samples up to `sorted_ns[i]`."""
 
     sorted_ns: Sequence[float]
     cumulative_weights: Sequence[float]
 
     @classmethod
     def of(cls, weighted_times: list[tuple[int, int]]) -> Self:
+        """Build a distribution from pairs of a latency in nanoseconds and its weight."""
         ordered = sorted(weighted_times)
         times_ns = map(itemgetter(0), ordered)
         weights = map(itemgetter(1), ordered)

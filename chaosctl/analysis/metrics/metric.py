@@ -114,7 +114,7 @@ class Interval(NamedTuple):
     end_ns: int
     is_open: bool = False
     began_in_grace: bool = False
-    """For an open one: it began after all faults, so it may be ordinary work that the end of the run has cut off."""
+    """Whether an open interval began after all faults. It may then be ordinary work that the run's end has cut off."""
 
     @property
     def seconds(self) -> float:
@@ -145,10 +145,13 @@ class ShareSample(NamedTuple):
 def longest_duration(
     observed: Observed, intervals: list[Interval], phase: PhaseName = ALL, node: str = "", **extra: object
 ) -> MeasuredValue:
-    """Return the length of the longest interval in seconds. There must be at least one.
+    """Return the length of the longest interval in seconds. `intervals` must not be empty.
 
-    The value is a lower bound if the longest is open, or if a shorter one may outlast it: one that has stayed open for
-    the whole grace period, or that chaosctl's repair cut off. `phase`, `node` and `extra` do not select intervals.
+    The value is only a lower bound if the longest interval is still open, or if a shorter interval might have grown
+    longer. We assume this of an interval that stayed open for the whole grace period, and of an interval that ended
+    only because chaosctl repaired the remaining faults.
+
+    `phase`, `node` and `extra` label the value. They do not select intervals.
     """
     longest_s = max(interval.seconds for interval in intervals)
     value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)

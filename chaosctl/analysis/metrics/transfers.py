@@ -8,7 +8,7 @@ on n1, cannot go on, and is undone by a later transaction, its *compensation*:
              |-- audit through n1 --|
 
 An audit that lies wholly inside such an *exposure* of its node has certainly seen a state that did not last. The two
-metrics differ in when an exposure ends: with the transfer's last commit, or with the first one of its compensation.
+metrics differ in when an exposure ends: with the transfer's last commit, or with the first commit of its compensation.
 
 Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (2014), section 3.1.
 Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
@@ -77,9 +77,9 @@ class Transfer(NamedTuple):
     """A transfer that at least one node committed."""
 
     commits: list[Committed]
-    """Its own, and those of its compensation."""
+    """The commits of the transfer, followed by the commits of its compensation."""
     partly_committed: Interval
-    """From the first of these commits to the last."""
+    """The time from the first of these commits to the last. It is open if the transfer stayed partly done."""
     undone_ns: int | None
     """When its compensation first committed; None if it has none."""
 

@@ -33,7 +33,10 @@ MAX_DISTINCT_ERRORS = 8
 MAX_TEXT_CHARS = 200
 
 NUMBER = re.compile(r"(?<!status )(?<!\d)\d+")
-"""Such as a key or a node in an error. An HTTP status is left alone, because it is the reason itself."""
+"""Matches a number in the text of an error, as in the name of a key or a node.
+
+An HTTP status does not match, because different statuses are different reasons.
+"""
 
 Kind = Literal[
     "timer",  # A timer of the pattern expired.
@@ -42,7 +45,7 @@ Kind = Literal[
     "connection-broken",
     "not-sent",
     "refused",  # An error said that the operation had no effect.
-    "error",  # An error left that open.
+    "error",  # An error left open whether the operation had an effect.
     "after-fault",  # The answer came in time, but had to wait for the end of the fault.
 ]
 
@@ -62,7 +65,7 @@ class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_un
     option: str = ""
     """What sets that time: an option of the pattern, or `workload.timeout`."""
     option_seconds: float | None = None
-    """Its value in this run. `seconds` differs if, for example, a node waits twice as long."""
+    """The value of that option in this run. `seconds` differs if, for example, a node waits twice as long."""
     is_default: bool = False
     """Whether the experiment file leaves that value to chaosctl."""
 
@@ -95,7 +98,8 @@ def _key_of(call: Call, info: RunInfo) -> _Key:
         return _Key("after-fault")
     if call.error == NOT_SENT:
         return _Key("not-sent", _text_of(call))
-    # Before the timeout, because a client that has no other node keeps trying to connect until then.
+    # We test for a missing connection before we test for a timeout. A client that has no other node keeps trying to
+    # connect until it times out, so both tests would match.
     if call.error == "connection-refused" or call.last.no_connection:
         return _Key("no-connection")
     if call.is_answered or call.has_timed_out or call.error == "net-timeout":
@@ -107,13 +111,17 @@ def _key_of(call: Call, info: RunInfo) -> _Key:
 
 def _key_of_error(call: Call, info: RunInfo) -> _Key:
     if info.subject_kind == "pattern" and (timer := call.last.timer):
-        # A time without a name may be drawn at random, so all of those are one reason.
+        # A timer that no option sets may have a random length, so all such timers count as one reason.
         return _Key("timer", option=timer.option, seconds=timer.seconds if timer.option else None)
     kind: Kind = "refused" if call.outcome == "fail" else "error"
     return _Key(kind, wording=NUMBER.sub("0", _text_of(call)))
 
 
 def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
+    """Merge the rare errors into one group for each kind, if there are too many different errors.
+
+    An error keeps its own group if it is among the `MAX_DISTINCT_ERRORS` most costly, and has more than one sample.
+    """
     errors = [key for key in groups if key.kind in ("refused", "error")]
     if len(errors) <= MAX_DISTINCT_ERRORS:
         return groups
@@ -126,7 +134,8 @@ def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
 
 
 def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> UnservedReason:
-    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()  # One may have several samples.
+    # An operation may have several samples, but must be counted once.
+    calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
     reason = UnservedReason(kind=key.kind, operations=len(calls), share=_weight(samples) / due_weight)
     if key.kind in ("timer", "not-sent", "refused", "error"):
         texts = Counter(map(_text_of, calls))

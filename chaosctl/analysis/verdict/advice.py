@@ -49,7 +49,8 @@ MAX_ERROR_CHARS = 200
 
 def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the operations which the check compares did not occur. Advise how to get them."""
-    if recording.info.setup.is_counterexample:  # No advice on load or duration fits it.
+    # `verify` chose each step of a counterexample, so advice on the load or the duration would not help.
+    if recording.info.setup.is_counterexample:
         return untested(why, **counts)
     return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
 
@@ -86,7 +87,11 @@ def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult
 
 
 class NotApplicable(CheckResult, frozen=True):
-    """An unknown result that still lacks its advice, because a check does not know whether the user has chosen it."""
+    """The unknown result of a check that does not fit the run, before its advice is added.
+
+    The advice is to remove the check, which is possible only if the user has chosen it. A check does not know who chose
+    it, so `decide.py` adds the advice.
+    """
 
     def with_removal_advice(self, *, is_removable: bool) -> CheckResult:
         """Return an ordinary result, which advises to remove the check if the user can do that."""

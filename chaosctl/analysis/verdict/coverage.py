@@ -103,11 +103,13 @@ def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: b
 
     The verdict shows the first gap, so causes come before their consequences.
 
-    A run whose faults were drawn (`is_drawn`) has no author who meant each of them. It is enough that one fault had an
-    effect, and that the system served. Only a stepwise one must have been steady before its faults, because a swarm
-    measures nothing against that time.
+    Normally, each fault must have an effect, and the system must be steady before the first fault. If chaosctl drew the
+    faults at random (`is_drawn`), nobody intended each single fault. It is then enough that one fault had an effect,
+    and that the system served. Such a run must have been steady only if it is stepwise, because other drawn runs
+    compare nothing with the time before the faults.
 
-    If the run `is_stopped`, its file is not blamed for what is untested, because the rest might have tested it.
+    If the run was stopped early (`is_stopped`), we do not report what it left untested, because the rest of the run
+    might have tested that.
     """
     node_gaps = list(_describe_node_problems(recording))
     untested_gaps = list(_why_nothing_finished(recording))
@@ -154,7 +156,7 @@ def was_stopped(recording: Recording) -> bool:
 
 
 def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
-    """Return whether chaosctl has drawn this action together with a partition, in which it need not succeed."""
+    """Return whether a failed command is acceptable, because chaosctl itself has combined it with a partition."""
     if not recording.info.setup.has_drawn_faults:
         return False
     for step in recorded_steps(recording):
@@ -261,7 +263,10 @@ def _why_no_effect(recording: Recording, rows: list[FaultRow]) -> str:
 
 
 def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
-    """Return the rest of a sentence with advice, if a crash was to damage a file and has never done so."""
+    """Return why a crash that should damage a file never did so, or "" in any other case.
+
+    The text continues the sentence 'Fault "..." damaged no file', so it begins with punctuation.
+    """
     fault = rows[0].fault
     occurrences = {row.occurrence for row in rows}
     if not (isinstance(fault, Crash) and fault.damage):
@@ -314,7 +319,8 @@ def _why_nothing_finished(recording: Recording) -> Iterator[CoverageGap]:
     rows = [row for row in recording.operations if not row.final]
     if not rows:
         advice = advice_for_more_operations(recording)
-        if recording.info.load.is_scripted:  # A step with `at` is always sent.
+        # A step of a script with `at` is always sent, so all steps must have waited in vain for their `when`.
+        if recording.info.load.is_scripted:
             advice = "Change `when` in workload.script."
         # If the run was interrupted, the workload is not to blame.
         yield CoverageGap("nothing-finished", "Clients sent no operation.", advice if recording.complete else None)
@@ -327,7 +333,8 @@ def _why_nothing_finished(recording: Recording) -> Iterator[CoverageGap]:
 def _why_no_request_met_a_fault(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason if all faults fell between the requests of a slow scenario, or into a stage without load.
 
-    A fault with a trigger is "armed" first. It hits work that may well go on after the answer.
+    The rule does not apply if a fault waited for a trigger, which is recorded as "armed". Such a fault hits work of
+    the system, and that work may well go on after the request was answered.
     """
     faults = fault_periods(recording, end_of_run_ns(recording))
     may_pause = events_of(recording, ScenarioLearned) or "stages" in recording.info.load.load_keys

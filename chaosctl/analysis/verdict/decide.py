@@ -2,6 +2,7 @@
 
 Three things go into the verdict: the results of the checks, the thresholds on metrics, and the *coverage*, which is
 whether the run tested anything. The worst of them wins: `fail` outranks `unknown`, and `unknown` outranks `pass`.
+Each reason why the run may have tested nothing is called a *doubt* here, and counts as `unknown`.
 
 The exit code compares the verdict with what the experiment expects. An experiment with a planted bug expects `fail`,
 and is as expected if every check that it names in `expect.violates` has failed.
@@ -112,7 +113,10 @@ def skipped_checks(recording: Recording) -> dict[str, str]:
 def _collect_results(
     recording: Recording, expect: ExpectTable, check_names: Sequence[str], metrics: RunMetrics
 ) -> tuple[dict[str, CheckResult], list[ThresholdResult], list[CoverageGap]]:
-    """Return the three things that go into the verdict. What this run cannot decide is unknown in them."""
+    """Return the results of the checks by name, the results of the thresholds, and the gaps in coverage.
+
+    If the run was stopped early or overloaded by the default rate, the results that it cannot prove become unknown.
+    """
     is_stopped = was_stopped(recording)
     if recording.info.setup.is_counterexample:
         checks = _judge_counterexample(recording, expect, check_names)
@@ -155,7 +159,11 @@ def _judge_checks(recording: Recording, expect: ExpectTable, check_names: Sequen
 
 
 def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
-    """Return the checks that can find a violation in the beginning of a run whose times are made up."""
+    """Return the names of the checks that can judge a run of `verify`.
+
+    Such a run is only a *prefix*: it stops before the system has come to rest. Its times are also made up. So we leave
+    out the checks that need the end of a run or true times.
+    """
     names = list(check_names)
     if not info.contract.tolerates_exits:
         names.append("no-exceptions")
@@ -166,7 +174,8 @@ def checks_of_prefix(check_names: Sequence[str], info: RunInfo) -> list[str]:
 def end_state_checks(check_names: Sequence[str]) -> dict[str, Check]:
     """Return the checks that ask what the nodes have achieved at the end of the grace period, such as a leader.
 
-    The runner waits for `progress` with probes, and the checks of data look at the final reads.
+    The check `progress` is left out, because the runner waits for progress with probes. The checks of data are left
+    out, because they look at the final reads.
     """
     checks = {name: load_check(name) for name in check_names if name != "progress"}
     at_end = {name: check for name, check in checks.items() if timing_of(check) is Timing.END_OF_RUN}
@@ -176,7 +185,10 @@ def end_state_checks(check_names: Sequence[str]) -> dict[str, Check]:
 def _judge_counterexample(
     recording: Recording, expect: ExpectTable, check_names: Sequence[str]
 ) -> dict[str, CheckResult]:
-    """Return the violated checks, and those that should be. That any other passes in so few steps means nothing."""
+    """Return the results of the checks that a run of `verify` violates, or is expected to violate.
+
+    All other checks are left out, because a pass in so few steps means nothing.
+    """
     checks = dict.fromkeys(expect.violates, untested("The search found no run that also violates this check."))
     for name in checks_of_prefix(check_names, recording.info):
         result = run_check(name, load_check(name, pattern=recording.info.pattern), recording)
@@ -198,7 +210,11 @@ def _judge_without_time_advice(
 def run_check(
     name: str, check: Check, recording: Recording, on_misfit: Callable[[str], object] = lambda _why: None
 ) -> CheckResult:
-    """Return what a check itself says, with what it declares. `on_misfit` is told if it cannot read the recording."""
+    """Return the check's own result, completed with the rank and the harm that the check declares.
+
+    If a built-in check raises an exception on this recording, the result is unknown, and `on_misfit` is called with the
+    reason.
+    """
     result = _ask_check(name, check, recording, on_misfit)
     return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL), harm=result.harm or harm_of(check))
 
@@ -219,7 +235,11 @@ def _ask_check(name: str, check: Check, recording: Recording, on_misfit: Callabl
 
 
 def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
-    """Return what the beginning of a run proves. A violation stands, but advice assumes a whole run."""
+    """Return a check's result as it counts for a run that was stopped early.
+
+    A violation stands. An unknown result loses its reason and advice, which assume a whole run. If the check was
+    expected to fail, a pass becomes unknown, because the violation might have come later.
+    """
     if result.result is Verdict.UNKNOWN or (must_fail and result.result is Verdict.PASS):
         return replace(untested(ENDED_EARLY), rank=result.rank, harm=result.harm)
     return result

@@ -1,8 +1,11 @@
 """Decides whether something that has not happened by the end of a run is a failure, or may only be late.
 
 Some checks require that something happens in the end, such as the election of a leader. If it has not happened, the
-check reports an *overdue* finding. A finite run cannot show that something never happens. It can only show that the
-system had enough time. A run gives the system that time in two periods, whose lengths the experiment file sets:
+check reports it as *overdue*. In this module, a `finding` is that report: an `Overdue`, which says since when the thing
+has been due, and which nodes it needs.
+
+A finite run cannot show that something never happens. It can only show that the system had enough time.
+A run gives the system that time in two periods, whose lengths the experiment file sets:
 
     |------ duration ------|------ grace ------|---- settle ----| final reads
     clients send, and      no fault is active, clients are      clients read the
@@ -15,7 +18,8 @@ a crashed leader is back at 9.5 s, the system may need 2 s to recover, and the g
 
 This result is *suspected*: it may be a bug, but the run does not prove that, so its verdict is unknown. A result is
 also suspected if a necessary node was down, or if a busy machine took the time away. A simulated node that is saturated
-with work hinders the system as a fault does, so the time counts only from its end. Otherwise the check fails.
+with work hinders the system as a fault does, so the time counts only from the end of the saturation. If none of these
+explanations applies, the check fails.
 """
 
 import math
@@ -53,7 +57,10 @@ RESTART_NS = NS_PER_S
 """When we advise a longer run because a node was down, we assume that the node takes this long to start."""
 
 RECENT_SATURATION_NS = NS_PER_S // 4
-"""A saturation that was recorded this shortly before a check looked may not have ended: samples come at intervals."""
+"""A node counts as still saturated for this long after its last recorded saturation.
+
+Its load is only sampled at intervals, so the saturation may have gone on after the last sample.
+"""
 
 MoreTime = dict[str, float]
 """The values that `grace` or `settle` must have in the experiment file, in seconds, such as {"grace": 2}."""
@@ -88,7 +95,8 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
     # When the check last saw that the thing had not happened: by default, at the end of the grace period.
     checked_at_ns = info.end_ns if finding.until_ns is None else finding.until_ns
-    # Even a correct system may never make progress if its timeouts are too short for the network, or it has no time.
+    # Even a correct system may never make progress if its timeouts are too short for the network, or if it is
+    # overloaded.
     short_timeouts = info.timing.timeout_advice if info.timing.short_timeouts else ""
     if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
         return as_suspected(result, reason)
@@ -118,9 +126,10 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
 
 def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
-    """Return a reason with advice if a simulated node was saturated just before this time. More time may not help.
+    """Return a reason with advice if the system had too much work at this time, or else None.
 
-    A backlog that still drains is such a reason too, and so is a queue that our own default rate has built up.
+    There are three signs: a backlog was still draining, chaosctl's default rate had built up a queue, or a simulated
+    node was saturated. The advice is to lower the load, because more time may not help.
     """
     if is_backlog_draining(recording, time_ns):
         return f"The system was overloaded, and its backlog was still draining. Reduce {load_key(recording)}."
@@ -196,12 +205,12 @@ def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: 
 
 
 def as_suspected(result: CheckResult, reason: str) -> CheckResult:
-    """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
+    """Return a failed result as unknown: it may be a bug, but `reason` can explain it too."""
     return replace(result, result=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
 
 
 def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
-    """Return a finding as suspected, because the delays of the machine can explain it."""
+    """Return a failed result as suspected, because the delays of the machine can explain it."""
     busy = describe_busy_machine(recording) or ""
     return replace(as_suspected(result, busy), disturbance=busy)
 

@@ -1,4 +1,4 @@
-"""Dates the lost writes and the stale reads of a run, and ties each of the two to its faults.
+"""Finds out when a write was lost or a read was stale, and which faults may have caused that.
 
 A write was lost between the last moment at which it was there and the read that shows that it is gone. A stale read
 does not show that, because another node still has the write:
@@ -6,7 +6,8 @@ does not show that, because another node still has the write:
     write 7    partition: n2 reads 6    n1 reads 7    power cut    n1 reads nothing
                           stale                 |----- lost in here ------|
 
-The faults of that time are the *candidates*. If there is only one, it is to blame.
+The faults of that time are the *candidates*. If there is only one candidate, it is to blame. In a stepwise run, the
+faults of one step act together, and so count as one cause.
 """
 
 from bisect import bisect_right
@@ -51,7 +52,9 @@ def losses_of(recording: Recording) -> list[Miss]:
     for write in visibility.lost:
         answers = answers_by_key[write.key]
         answers = answers[bisect_right(answers, write.ack_index, key=attrgetter("call.invoked.index")) :]
-        if write in kept:  # The replicas have diverged, so only those without the write can tell when.
+        # If some node still has the write, the replicas have diverged. Only the reads at the nodes that lack the write
+        # in the end can then tell when it was lost.
+        if write in kept:
             nodes = {each.call.node for each in answers if each.call.invoked.final and write in each.missed}
             answers = [each for each in answers if each.call.node in nodes]
         if dated := _date_loss(write, answers):
@@ -61,11 +64,13 @@ def losses_of(recording: Recording) -> list[Miss]:
 
 
 def main_losses(recording: Recording) -> list[Miss]:
-    """Return the first loss of each fault that has certainly caused one, or else the loss with the fewest candidates.
+    """Return the losses that are worth explaining: the first loss of each cause that is certain.
 
-    A loss with several candidates needs no explanation of its own if one of those has lost other writes.
+    The cause of a loss is certain if its candidates are a single fault or a single step, or if it has no candidate at
+    all. If no loss has a certain cause, the result is the one loss with the fewest candidates.
     """
     losses = losses_of(recording)
+    # The key is the occurrence of the fault, or None for a loss without any fault.
     certain: dict[int | None, Miss] = {}
     for loss in losses:
         if not loss.candidates:
@@ -106,7 +111,10 @@ def are_one_cause(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
 
 
 def faults_between(recording: Recording, since_ns: int, until_ns: int) -> tuple[FaultPeriod, ...]:
-    """Return the faults that had an effect in this time. If there is none, the last one before it may act late."""
+    """Return the faults that were active in this time, and had an effect.
+
+    If no such fault was active, return the last earlier fault, because its effect may show late.
+    """
     begun = [fault for fault in _effective_faults(recording) if fault.start_ns <= until_ns]
     active = [fault for fault in begun if fault.end_ns >= since_ns]
     return tuple(active or begun[-1:])
@@ -133,16 +141,17 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
     """
     readers = {answer.call.node for answer in answers}
     holders = {write.call.node}
-    there_ns = write.call.ended_ns
-    misses_by_start: dict[int, list[_Answer]] = {}  # Each streak, by the time before it at which the write was there.
+    last_present_ns = write.call.ended_ns
+    # The streaks of reads that miss the write. The key is the last time before the streak at which the write was there.
+    misses_by_start: dict[int, list[_Answer]] = {}
     for answer in answers:
         if write in answer.missed:
-            misses_by_start.setdefault(there_ns, []).append(answer)
+            misses_by_start.setdefault(last_present_ns, []).append(answer)
             continue
-        there_ns = answer.call.invoked.time  # It has returned the write, or a newer one.
+        last_present_ns = answer.call.invoked.time  # This read returned the write, or a newer write.
         if write.value in answer.values:
             holders.add(answer.call.node)
-            misses_by_start.clear()  # Those reads were only stale.
+            misses_by_start.clear()  # The write still exists, so the earlier misses were only stale reads.
     if not misses_by_start:
         return None
 
@@ -156,10 +165,11 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
 
 
 def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call | None:
-    """Return the first of these reads that cannot be merely stale.
+    """Return the first of these reads that proves a loss, because it cannot be merely stale.
 
-    Either all nodes have missed the write by then, or a node that once had it. But such a node may only have asked
-    another one, so it proves nothing during a partition.
+    `readers` are all nodes that were read, and `holders` are the nodes that once acknowledged or returned the write.
+    The loss is proven when all readers have missed the write, or when a holder misses it. But a holder may only have
+    forwarded the operation to another node, so its miss proves nothing during a partition.
     """
     missing_nodes = set()
     for miss in misses:
@@ -170,6 +180,10 @@ def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) ->
 
 
 def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[int, int]) -> Call | None:
+    """Return the newest of these writes whose loss was not yet proven when the read ended, or None.
+
+    `lost_since_ns` has the time at which each loss was proven, by the index of the write's invocation.
+    """
     for write in sorted(writes, key=attrgetter("ack_index"), reverse=True):
         if read.call.ended_ns < lost_since_ns.get(write.invocation_index, END_OF_TIME):
             return write.call
@@ -177,7 +191,7 @@ def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[in
 
 
 def _candidates(recording: Recording, since_ns: int, read: Call) -> tuple[FaultPeriod, ...]:
-    """Return the faults from a time until a read, or their whole step if they all belong to one."""
+    """Return the faults from a time until a read. If they all belong to one step, return all faults of that step."""
     faults = faults_between(recording, since_ns, read.ended_ns)
     step = step_of(recording, faults[-1]) if faults else ()
     return step if all(fault in step for fault in faults) else faults

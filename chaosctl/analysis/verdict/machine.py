@@ -9,9 +9,11 @@ records three events:
 - `MessagesLate`: messages were late on average.
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
-A run with these is *disturbed*, and reports mark its times and rates. A threshold on them is unknown if the disturbance
-can explain its margin (`margins.py`). Violations still fail. `runner/slow_motion.py` may repeat the run with a
-*slowdown*, a factor that stretches all times of the experiment.
+A run with these events is *disturbed*, and reports mark its times and rates. A threshold on a time or a rate is unknown
+if the disturbance can explain the distance between the value and the threshold (`margins.py`). Violations still fail.
+
+`runner/slow_motion.py` may repeat a disturbed run with a *slowdown*, a factor that stretches all times of the
+experiment.
 
 Even an idle machine has delays that are too short to let a timeout expire. Checks and thresholds allow for these too,
 but they disturb a run only if they leave a result unknown.
@@ -33,8 +35,11 @@ DELAY_COST = 3
 
 MAX_BRIEF_DELAY_NS = 100 * NS_PER_MS
 MAX_LOST_SHARE = 0.05
-"""For a user's system, chaosctl only assumes a short timeout. Delays beyond it disturb no run if each is brief and they
-cost at most this share of the run. Most machines have a few of those."""
+"""The limits for a user's system, whose timeouts chaosctl does not know.
+
+Most machines have a few brief delays. So such a run is disturbed only if a delay is longer than `MAX_BRIEF_DELAY_NS`,
+or if all delays together cost more than this share of the run.
+"""
 
 MAX_ADVISED_SLOWDOWN = 20
 """We advise no greater slowdown. A run of 5 s would take minutes, and meet even longer delays in that time."""
@@ -74,13 +79,14 @@ def disturbed_spans(delays: Iterable[Delay], min_delay_ns: float = 0) -> list[Sp
 def describe_disturbance(recording: Recording, *, with_short_delays: bool = False) -> str | None:
     """Return how the machine disturbed the run, and what to do about it; None if the run is not disturbed.
 
-    `with_short_delays` includes those that the known timeouts allow, because they can still decide a close result.
+    A delay normally counts only if it is longer than the system's timeouts allow. With `with_short_delays`, shorter
+    delays count too, because they can still decide a close result.
     """
     if is_saturated(recording):  # That also explains late operations and messages.
         return describe_busy_machine(recording)
 
     def is_stall(event: MachineBusy) -> bool:
-        if not event.timeout_key:
+        if not event.timeout_key:  # The system's timeouts are unknown.
             return _is_costly(event, recording)
         return with_short_delays or event.delay_ns > event.timeout_ns
 
@@ -118,7 +124,9 @@ def describe_saturation(recording: Recording) -> str:
 def slowdown_needed(recording: Recording) -> float:
     """Return the slowdown that makes the delays harmless; 0 without any, or if none helps."""
     needs = [event.slowdown_needed for event in events_of(recording, MachineBusy)]
-    if not is_saturated(recording):  # Otherwise messages were late by the length of queues that will not form again.
+    # In a saturated run, messages were late because they waited in queues. Those queues will not form in a slower run,
+    # so that lateness does not count.
+    if not is_saturated(recording):
         needs += [event.slowdown_needed for event in events_of(recording, MessagesLate)]
     return max(needs, default=0)
 

@@ -4,7 +4,7 @@ A delay (see `machine.py`) can move a value in both directions, but not equally 
 
     delay      ▓▓▓▓
     hidden     |--|                  The system may have failed here unseen, so the value may be too good.
-    harmed     |----------|- - -|    Queues drain. An outage that begins here counts in full. It may be too bad.
+    harmed     |----------|- - -|    Queues drain. An outage that begins here counts in full. The value may be too bad.
 
 For example, a delay of 0.1 s in a run of 10 s hides 1 % of it, and harms 3 %. An availability of 0.8 then stands for
 0.79 to 0.83. The metric's `unit` and `better` say how such times translate into its values.
@@ -40,9 +40,9 @@ class _Effect(NamedTuple):
     """How far the machine may have moved a value in one direction."""
 
     share: float
-    """Of the time or of the operations that the value covers."""
+    """The affected share of the time, or of the operations, that the value covers."""
     time_ns: float
-    """Of a single duration."""
+    """By how much a single duration, such as a latency or an outage, may have changed."""
 
 
 def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) -> tuple[float, float]:
@@ -79,24 +79,26 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
         case "operations", _ if stretch == 1:
             touched = _extrapolated(measured.samples, harmed.share) - measured.samples
             low, high = value - touched, value + touched
-        case _, "lower":  # A cost, such as elections. A delay can cause any number of them, and hide one.
+        case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
             high = _extrapolated(value, hidden.share) + len(_hidden_spans(recording))
     return max(0, low), high
 
 
 def _effects(measured: MeasuredValue, recording: Recording) -> tuple[_Effect, _Effect]:
-    """Return how much of a value the machine has hidden, and how much it has harmed."""
+    """Return the *hidden* effect, by which the value may be too good, and the *harmed*, by which it may be too bad."""
     hidden, harmed = _hidden_spans(recording), _harmed_spans(recording)
     lags = events_of(recording, RateNotKept)
     lag_ns = sum(event.lag_ns for event in lags)
-    lagged_share = sum(event.late for event in lags) / measured.samples  # All of them may lie in this slice.
+    # We assume the worst case, in which all operations that were sent late lie in this slice.
+    lagged_share = sum(event.late for event in lags) / measured.samples
     late_ns = MAX_HOPS * _lateness_ns(recording)
     timed_out_share = late_ns / to_ns(recording.info.timeout)
 
     # Operations lag because of the delays, so the larger of the two effects counts, and not their sum.
     hidden_share = max(_share_within(hidden, measured, recording), lagged_share)
     harmed_share = max(_share_within(harmed, measured, recording), DELAY_COST * lagged_share) + timed_out_share
-    # A duration looks too short only if delays hide its start or its end. But each delay can add to it.
+    # A duration looks too short only if delays hide its start or its end, so at most two delays count as hidden time.
+    # But every delay can make a duration longer, so all delays count as harmed time.
     two_longest_ns = sum(sorted(end_ns - start_ns for start_ns, end_ns in hidden)[-2:])
     return (
         _Effect(min(1, hidden_share), max(two_longest_ns, lag_ns) + late_ns),
@@ -127,9 +129,11 @@ def _hidden_spans(recording: Recording) -> list[Span]:
 
 @cached_per_recording
 def _harmed_spans(recording: Recording) -> list[Span]:
+    """Return the times in which delays may have made the system look worse, with the outages that began in them."""
     delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
     spans = disturbed_spans(delays)
-    if spans and recording.info.load.is_scripted:  # A delay may reorder its steps, which changes the rest of the run.
+    # A delay may reorder the steps of a script, which changes the whole rest of the run.
+    if spans and recording.info.load.is_scripted:
         first_delay_ns, _ = spans[0]
         end_ns = recording.info.end_ns
         return merge_spans([*spans, (min(first_delay_ns, end_ns), end_ns)])
@@ -161,7 +165,8 @@ def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recordi
             if overlapping_spans(spans, (sample.time_ns, min(sample.call.ended_ns, sample.time_ns + under_way_ns)))
         )
         share = max(share, touched_weight / sum(sample.weight for sample in samples))
-    return ceil(share * measured.samples) / measured.samples  # Of five samples, even a short delay can change one.
+    # Round up to whole samples: if a value has only five samples, even a short delay can change a fifth of them.
+    return ceil(share * measured.samples) / measured.samples
 
 
 def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
@@ -183,4 +188,5 @@ def _lateness_ns(recording: Recording) -> float:
 
 
 def _extrapolated(amount: float, missing_share: float) -> float:
+    """Return the whole amount, given that `amount` is what remains after `missing_share` of the whole was lost."""
     return amount / (1 - missing_share) if missing_share < 1 else inf

@@ -4,7 +4,8 @@
     38 timed out: clients of n2 asked n2, which was down, from 1.020 s to 2.920 s.
     2 failed with "connection-broken": clients of n2 asked n2 at 0.990 s.
 
-The most striking event of a run, such as an election, is often not the cause. Here it made no operation fail.
+The most striking event of a run, such as an election, is often not the cause. In this example, operations failed only
+because their clients kept asking a node that was down.
 
 A metric that does not count operations, such as `elections`, gets no such evidence. Neither does a threshold that was
 missed because the system did too well, as when an experiment demands an outage that did not happen.
@@ -32,7 +33,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.support.units import NS_PER_MS
 
 MAX_GROUPS = 3
-"""So many outcomes, such as a timeout or a certain error, get a sentence each."""
+"""Operations are grouped by how they ended, such as with a timeout. At most this many groups get a sentence."""
 
 MAX_NAMES = 5
 """A sentence counts the nodes if there are more than this."""
@@ -65,7 +66,8 @@ def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Reco
     return [Evidence(f"{missed.claim}{only}."), *groups]
 
 
-# Which operations missed it.
+# Which operations missed the threshold. `_FINDERS` names the function for each metric. A function returns None if
+# operations cannot explain the miss, as when the system did too well.
 
 
 def _unserved(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
@@ -163,11 +165,12 @@ def _distinct(calls: Sequence[Call]) -> list[Call]:
 
 
 def _share(calls: Sequence[Call], selection: Slice, recording: Recording) -> str:
+    """Return a text such as "40 of 200 operations", where 200 operations were due in the slice."""
     due = _distinct([sample.call for sample in demand_of(recording).by_slice.get(selection, [])])
     return f"{len(calls)} of {count_text(len(due), 'operation')}"
 
 
-# What they have in common.
+# What those operations have in common.
 
 
 def _ending(call: Call, demand: Demand) -> str:
@@ -188,7 +191,10 @@ def _ending(call: Call, demand: Demand) -> str:
 
 
 def _describe_group(ending: str, calls: Sequence[Call], demand: Demand) -> Evidence:
-    """Describe operations that ended alike, in the order in which they were due. It cites the middle one."""
+    """Describe a group of operations that ended alike, and cite the middle operation as an example.
+
+    `ending` says how they ended, such as "timed out". `calls` must be in the order in which they were due.
+    """
     homes = {call.home for call in calls}
     whom = _describe_asked_nodes(calls, demand.phases.faults)
     first, last = time_text(calls[0].due_ns), time_text(calls[-1].due_ns)

@@ -1,15 +1,17 @@
 """Decides whether a run shows only that the system was *overloaded*: it got more work than it could do in time.
 
-Such a run cannot pass, because checks pass easily while little is served. Nor does the overload fail it, because every
-system has a limit. A threshold can, but only if the file has chosen the load: our default rate must not decide it.
+Such a run cannot pass, because checks pass easily while little is served. The overload does not fail the run either,
+because every system has a limit. A missed threshold can still fail the run, but only if the experiment file has chosen
+the load, because chaosctl's default rate must not decide a verdict.
 
-The queue of a simulated node is recorded (`history/overloads.py`). The run may overload it on purpose, and can still
-pass if the system recovers while clients send.
+There are two ways to see an overload. The first is the recorded queue of a simulated node (`history/overloads.py`). An
+experiment may overload such a node on purpose, and can still pass if the system recovers while clients send.
 
-Of a service, chaosctl sees only the answers, so it recognizes an overload by those that are late without any fault.
-Queues take time to grow, so the short window of `steady_state.py` may not show that. Here all *calm* times count:
-before the first fault, and in a stepwise run from each recovery to the next fault. At the default rate, the same
-holds for every subject, because a disk, a link or a lock may be its limit, and their queues are not recorded.
+The second way is to look for answers that are late without any fault. Queues take time to grow, so the short window of
+`steady_state.py` may not show such answers. Here all *calm* times count: the time before the first fault, and in a
+stepwise run the time from each recovery to the next fault. We use this way for a service, of which chaosctl sees only
+the answers. At the default rate we use it for every subject, because the limit may be a disk, a link or a lock, whose
+queues are not recorded.
 """
 
 from collections import Counter
@@ -97,7 +99,8 @@ def describe_overloads(recording: Recording) -> str:
 
 
 def _why_default_rate_is_too_high(recording: Recording) -> OverloadReason | None:
-    if overload := describe_overloads(recording):  # Even one that has ended, because nobody caused it on purpose.
+    # At the default rate, even an overload that has ended counts, because nobody caused it on purpose.
+    if overload := describe_overloads(recording):
         return OverloadReason(overload, capacity_advice(recording))
     if backlog := describe_backlog(recording):
         return OverloadReason(backlog, rate_advice(recording))
@@ -107,12 +110,16 @@ def _why_default_rate_is_too_high(recording: Recording) -> OverloadReason | None
         return OverloadReason(
             f"Without any fault, {conflicts} of {len(calls)} operations got no lock.", rate_advice(recording)
         )
-    # If nothing was answered, no rate is low enough, and other gaps say more.
+    # If nothing was answered, a lower rate would not help, and `coverage.py` finds a better explanation.
     return why_not_served_when_calm(recording) if any(call.is_answered for call in calls) else None
 
 
 def describe_backlog(recording: Recording) -> str:
-    """Return a sentence if operations piled up, or "". A fault may come before the first of them has timed out."""
+    """Return a sentence if operations piled up in a queue, or else "".
+
+    We cannot rely on timeouts, because a fault may begin before any queued operation has timed out. So we look for two
+    other signs: many operations were already slow when the first fault began, or the latency grew steadily.
+    """
     calls = workload_calls(recording)
     fastest_ns = _fastest_ns(recording)
     _, fault_ns = _calm_spans(recording)[0]
@@ -138,7 +145,11 @@ def describe_backlog(recording: Recording) -> str:
 
 
 def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
-    """Return why a service, or any subject at the default rate, did not serve its load in the calm times, if so."""
+    """Return why the system did not serve its load in the calm times, or None if it did.
+
+    This applies only to a service, or to any subject at the default rate. It does not apply to a scripted load, or to a
+    network that always loses messages.
+    """
     info = recording.info
     if (info.sees_messages and not info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
         return None
@@ -170,7 +181,8 @@ def _is_slowing_down(calls: list[Call]) -> bool:
     waits_ns = [call.latency_ns for call in calls]
     if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= 2 * min(waits_ns):
         return False
-    # One jump correlates by at most 0.87. A few latencies may rise by chance, so they must be closer to the line.
+    # Latencies that make a single jump correlate with time by at most 0.87, so we require more than 0.9. A few
+    # latencies may rise by chance, so a small sample must be even closer to a line.
     is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - len(calls) / 200)
     return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
 
@@ -185,6 +197,7 @@ def _calm_calls(recording: Recording) -> list[Call]:
 
 
 def _calm_spans(recording: Recording) -> list[Span]:
+    """Return the calm times in order. The first span always lasts from time 0 to the first fault."""
     fault_starts_ns = [row.onset_ns for row in recording.faults if row.phase == "applied"]
     recoveries_ns = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
     spans = []
@@ -212,7 +225,10 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
 
 
 def rate_advice(recording: Recording) -> str:
-    """Advise a rate from the fastest answers, which have not waited in a queue. It is at most half of the run's."""
+    """Advise a rate that the system can serve, and that is at most half of this run's rate.
+
+    We estimate the system's capacity from its fastest answers, because they have not waited in a queue.
+    """
     info = recording.info
     fastest_ns = _fastest_ns(recording)
     if info.load.is_closed_loop or "stages" in info.load.load_keys:

@@ -46,7 +46,7 @@ MAX_STARTUP_NS = 3 * NS_PER_S
 """Failures this long after the first success are no longer part of the start-up."""
 
 MIN_SUCCESS_SHARE = 0.9
-"""Minimum share of the operations in that window that must have succeeded."""
+"""At least this share of the operations in the window must have succeeded."""
 
 
 class _Window(NamedTuple):
@@ -60,7 +60,8 @@ class _Window(NamedTuple):
 
 def why_not_steady(recording: Recording) -> list[str]:
     """Return each reason why the system did not work without faults; none if it did."""
-    if diagnosis := why_not_served_when_calm(recording):  # It may not show in so short a window.
+    # Look for an overload first, and in all times without faults, because it may not show in the short window.
+    if diagnosis := why_not_served_when_calm(recording):
         return [f"{diagnosis.reason} {diagnosis.advice}"]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
@@ -78,7 +79,8 @@ def why_not_steady(recording: Recording) -> list[str]:
     if hit_startup or worked_on_lossy_network:
         return list(_problems_in_whole_run(recording, first_fault.time))
     problems = list(_problems_in_window(recording, window))
-    if problems and (overload := _overload_in(recording, window)):  # A later fault would only meet a longer queue.
+    # The usual advice is to start the faults later. In an overloaded system, they would only meet a longer queue.
+    if problems and (overload := _overload_in(recording, window)):
         return [overload]
     return problems
 
@@ -172,7 +174,10 @@ def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
 
 
 def _alternates(calls: list[Call], failure: Call) -> bool:
-    """Return whether a node failed such operations again and again between successes. A start-up ends only once."""
+    """Return whether failures and successes alternated, for the node and the kind of operation of `failure`.
+
+    The start-up cannot explain such failures, because it ends only once.
+    """
     alike = [call for call in calls if (call.invoked.node, call.invoked.f) == (failure.invoked.node, failure.invoked.f)]
     streaks = groupby(alike, key=lambda call: call.outcome != "ok")
     failure_streak_count = sum(1 for has_failed, _calls in streaks if has_failed)

@@ -32,10 +32,16 @@ from chaosctl.support.text import plural, with_unit
 from chaosctl.support.units import NS_PER_S, round_rate
 
 RATE_HEADROOM = 4
-"""The bounds of a time narrow in proportion to the rate, but only on average, and the value moves within them."""
+"""We advise this many times the rate that would just be enough to decide a threshold.
+
+The bounds of a measured time narrow in proportion to the rate, but only on average, and the value moves within them.
+"""
 
 MIN_MARGIN = 0.05
-"""A value that is closer to its threshold than this share would need an absurd rate, and varies by more anyway."""
+"""The advice on the rate assumes that a value differs from its threshold by at least this share.
+
+A closer value would need an absurd rate, and values vary by more than this anyway.
+"""
 
 
 def judge_thresholds(
@@ -199,7 +205,8 @@ def _rate_advice(threshold: Threshold, value_s: float, width_s: float, demand: D
     if demand.has_rate:
         margin_s = max(abs(limit_s - value_s), MIN_MARGIN * limit_s)
         rate = RATE_HEADROOM * width_s / margin_s * len(demand.calls) * NS_PER_S / demand.phases.end_ns
-    else:  # Clients that hang send nothing, so their value says little.
+    else:
+        # Without a rate, clients send nothing while they hang, so the measured value says little. Use only the limit.
         rate = RATE_HEADROOM / (MIN_MARGIN * limit_s)
     return f"Set workload.rate = {round_rate(rate):g}."
 

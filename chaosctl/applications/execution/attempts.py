@@ -1,4 +1,4 @@
-"""The attempts of a trial: sends a failed request again as a real client would, and reads what they have changed."""
+"""The attempts of a trial: sends a failed request again as a real client would, and reads what has changed."""
 
 from msgspec.structs import replace
 
@@ -48,7 +48,10 @@ class Attempts:
         return self._last_reading
 
     def lasting_changes(self) -> list[Change]:
-        """Return the requests' own changes at the last reading, without keys that expire and so change anyway."""
+        """Return the requests' own changes at the last reading.
+
+        Redis keys that expire are left out, because they change even if the application does nothing.
+        """
         scope = self._harness.reference.scope(step.name for step in self.steps)
         return [change for change in scope.own(self._last_reading.changes) if not change.expires]
 
@@ -63,10 +66,12 @@ class Attempts:
             return FirstAttempt()
 
         await self._client.wait_for_quiet()
+        # While a branch of a two-phase commit is prepared, it is not yet decided what the first attempt has left.
         is_undecided = bool(await harness.branches.read())
         observation = await self.read()
         first_attempt = FirstAttempt(changes=None if is_undecided or observation.read_error else observation.changes)
-        while self.may_retry and len(self.replies) <= MAX_RETRIES:  # A pool may hand out more dead connections.
+        # One retry may not be enough, because the application's pool may hand out further dead connections.
+        while self.may_retry and len(self.replies) <= MAX_RETRIES:
             await self._client.clock.sleep((len(self.replies) - 1) * BACKOFF_NS)
             await self.retry(replace(trial, first_attempt=first_attempt))
         return first_attempt
@@ -83,8 +88,10 @@ class Attempts:
         observation = await self.read()
         after = self.lasting_changes()
 
-        # Reference runs exist only for once and twice, so the effect of a further retry could not be judged.
+        # Reference runs show only what a request does if it is sent once or twice. So we stop as soon as a retry may
+        # have had an effect, because the effect of a further retry could not be judged.
         would_repeat_effect = (after != before or is_undecided) and not step.is_idempotent
         self.may_retry = reference.has_failed(step.name, observation.answers[-1]) and not would_repeat_effect
-        if self.may_retry and after:  # The work may be done despite the error.
+        # The work may be done despite the error. If the oracle finds nothing wrong, no further retry is needed.
+        if self.may_retry and after:
             self.may_retry = not isinstance(next_step(replace(trial, observation=observation), reference), NothingWrong)

@@ -1,7 +1,11 @@
-"""Learns what an application does by itself, such as a poll or the tick of a timer. That is no request's work.
+"""Learns what an application does by itself, so that this *background* is not mistaken for the work of a request.
 
-The test is always the same: send nothing, and see whether it happens anyway. The first watch is short, and misses slow
-timers. So a write without any request's ID is tested later, when it turns up in a reference run or a trial.
+For example, a worker polls a table of jobs once a second, and a timer deletes old sessions once a minute. A commit that
+such a timer sends is called a *tick*.
+
+The test is always the same: send nothing, and see what happens anyway. One such period is a *watch*. The first watch is
+short, and misses slow timers. So if a commit without any request's ID turns up later, in a reference run or a trial, it
+is a possible tick, and a longer watch tests whether it comes again.
 """
 
 from collections import Counter, defaultdict
@@ -42,6 +46,7 @@ class IdleActivity(NamedTuple):
 
     @property
     def has_work(self) -> bool:
+        """Whether an earlier request was still at work, which shows in a commit that carries a request's ID."""
         return any(message.ids and message.commits for message in self.messages)
 
     @property
@@ -52,23 +57,25 @@ class IdleActivity(NamedTuple):
 
 
 class Idle(NamedTuple):
-    """What an instance has learned about the idle application."""
+    """What one instance of the application has learned about the background, for other instances to `adopt`."""
 
     kinds: set[MessageKind]
     changes: list[Change]
     stamped: list[str]
+    """The tables in which the idle application sets nothing but a time."""
     polled: list[str]
+    """The tables and keys that the idle application reads or writes."""
     work_pause_ns: int
 
 
 class Background:
-    """Tells the client which messages to overlook, and the reference behavior which changes."""
+    """Learns the background: the messages that the client ignores, and the changes that comparisons ignore."""
 
     def __init__(self, harness: Harness) -> None:
         self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
         self.no_ticks: set[MessageKind] = set()
-        """The commits that a trial had, and for which a watch of this instance or of another has waited in vain."""
+        """The possible ticks that did not come again during a watch, on this instance or on another instance."""
         self._tested: set[MessageKind] = set()
         self._is_idle_at_once = False
         self._harness = harness
@@ -90,7 +97,11 @@ class Background:
         self._learn_pause(round(PAUSE_FACTOR * self._poll_pause_ns(watch.messages)))
 
     def for_other_instances(self) -> Idle | None:
-        """Return None if each must watch for itself: to wait for late work, or to see which of its replicas leads."""
+        """Return what other instances may adopt, or None if each instance must watch for itself.
+
+        An instance needs its own watch to see which of its replicas leads. It also needs the watch if the application
+        was not idle at once, because the watch then waits for the late work.
+        """
         has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
         if has_replicas or not self._is_idle_at_once:
             return None
@@ -99,7 +110,10 @@ class Background:
         return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns)
 
     async def adopt(self, idle: Idle) -> bool:
-        """Take what another instance has learned, and return True, if one round of its polls shows nothing else."""
+        """Take over what another instance has learned, and return whether that was possible.
+
+        We first watch this instance for one round of polls. If anything unknown happens, nothing is taken over.
+        """
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
         watch = await self.watch_for(set(), idle.work_pause_ns)
         has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
@@ -120,7 +134,10 @@ class Background:
         self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
 
     def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:
-        """Return the unknown kinds of commits without a request's ID, with the tables, keys or stubs they write to."""
+        """Return the kinds of commits that a timer may have sent, each with the tables, keys or stubs that it writes.
+
+        These are the commits that carry no request's ID, and are not yet known as background.
+        """
         client = self._client
         written: defaultdict[tuple[int, int], set[str]] = defaultdict(set)
         ticks: dict[MessageKind, set[str]] = {}
@@ -133,7 +150,10 @@ class Background:
         return ticks
 
     def untested_ticks(self, wrong_tables: list[str]) -> set[MessageKind]:
-        """Return the possible ticks in a trial that wrote to one of these tables, and to none that a request writes."""
+        """Return the possible ticks that could explain the current trial's wrong tables, and are not yet tested.
+
+        Such a tick writes to one of `wrong_tables`, and to nothing that a request usually writes to.
+        """
         used: set[str] = set()
         for message in self._warm_up.all_messages():
             used.update(message.writes)
@@ -147,7 +167,8 @@ class Background:
     async def test_ticks(self, ticks: set[MessageKind]) -> None:
         """Learn the ticks that come again without a request. The programs must not have met a fault."""
         self._tested |= ticks
-        # A timer that has ticked has a shorter period than the run has lasted, with the start of its programs.
+        # A timer that has already ticked cannot have a longer period than its program has been running, so the length
+        # of the run so far bounds the wait.
         timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
         usual = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
         watch = await self.watch_for(ticks, timeout_ns)
@@ -170,7 +191,10 @@ class Background:
         return IdleActivity(client.messages_since(since_ns), changes, stamped)
 
     def learn_timers(self, watch: IdleActivity, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
-        """Learn these commits of a watch with their transactions, but no kind of message that requests cause too."""
+        """Add those `ticks` that came during a watch to the background, with the rest of their transactions.
+
+        The kinds of messages in `kinds_of_requests` do not become background, because requests cause them too.
+        """
         kind_of = self._client.kind_of
         exchanges = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
         messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
@@ -194,7 +218,11 @@ class Background:
         warm_up.polled = sorted(polled)
 
     async def _watch_after_work(self) -> IdleActivity:
-        """Return the first watch that has no late work of the requests so far."""
+        """Watch repeatedly until the late work of earlier requests is over, and return the last watch.
+
+        The work counts as over if a watch is quiet, or changes the same tables as the watch before it. If a table only
+        loses rows in two watches, a program is working it off, and we first wait for the end of that work.
+        """
         services = self._client.system.services.values()
         # A worker is a program that keeps running and serves no requests.
         has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
@@ -238,7 +266,8 @@ class Background:
         The first silence begins at the last commit, because a scenario that reads meanwhile does not end it.
         """
         activity = self._client.activity_since(0)
-        answered_ns = max(message.time_ns for message in activity if not message.connection)  # Clients have none.
+        # Only the messages to and from clients have no connection number.
+        answered_ns = max(message.time_ns for message in activity if not message.connection)
         late = [message for message in activity if message.time_ns > answered_ns]
         earlier = [message for message in activity if message.time_ns <= answered_ns]
         commits = [message for message in earlier if message.commits]
@@ -246,7 +275,7 @@ class Background:
         return longest_pause_ns([start, *late])
 
     def _poll_pause_ns(self, idle_messages: list[LabelledMessage]) -> int:
-        """Return the interval of the slowest poll, up to `IDLE_NS`. One that was seen only once counts as that slow."""
+        """Return the interval of the slowest poll, up to `IDLE_NS`. A poll that came only once counts as `IDLE_NS`."""
         polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
         for message in idle_messages:
             polls[self._client.kind_of(message)].append(message)

@@ -1,8 +1,9 @@
 """Waits for the second phase of two-phase commits.
 
-A prepared branch keeps its locks, and shows in no table, until a program commits it or rolls it back. That survives any
-crash. So a trial is not over while one of its branches is prepared. The application's recovery gets the same time as
-any late work. What is left then is *in doubt*, and we roll it back, so that it blocks no later trial.
+A *branch* is the part of a distributed transaction that runs on one server. Once prepared, a branch keeps its locks,
+and shows in no table, until a program commits it or rolls it back. It even survives a crash. So a trial is not over
+while one of its branches is prepared. The application's recovery gets the same time as any late work. A branch that is
+still prepared then is *in doubt*, and we roll it back, so that it blocks no later trial.
 """
 
 from chaosctl.applications.execution.client import TrialClient
@@ -14,17 +15,20 @@ from chaosctl.services.traffic.labels import BRANCH_COMMITS, prepares_branch
 from chaosctl.support.units import NS_PER_S, to_ns
 
 IN_DOUBT = "in doubt"
-"""Among the known causes: a branch has had the whole time."""
+"""The entry in `known_causes` which says that a trial has waited in vain for a branch. Later trials wait less."""
 
 MAX_ROUNDS = 5
-"""A request that has waited for the locks of one branch may leave the next."""
+"""How often we look for further branches after some have ended.
+
+Once is not enough, because a request that has waited for the locks of one branch may then prepare another branch.
+"""
 
 _Branch = tuple[str, str]
-"""A server, and an ID there."""
+"""The name of a server, and the ID of a branch on that server."""
 
 
 class Branches:
-    """The prepared branches of an application. Only servers whose traffic has shown one are asked."""
+    """The prepared branches of an application. We ask only the servers whose traffic suggests a branch."""
 
     def __init__(self, application: Application, client: TrialClient, warm_up: WarmUp) -> None:
         self.error = ""
@@ -72,7 +76,9 @@ class Branches:
         clock = self._client.clock
         application = self._application
         patience_ns = to_ns(application.experiment.expect.deadline or 0) or application.timeout_ns
-        if is_hasty:  # A recovery that forgets some branches may still end others.
+        # Even a hasty wait leaves time for a recovery, because a recovery that forgets some branches may still end
+        # others.
+        if is_hasty:
             patience_ns = min(patience_ns, max(application.settle_ns, 2 * self._slowest_recovery_ns))
 
         async def look() -> Unfinished | None:
@@ -90,7 +96,7 @@ class Branches:
         return InDoubt(servers=servers, waited_s=patience_ns / NS_PER_S, is_proven=not is_hasty)
 
     async def _ask(self, query: BranchesQuery) -> set[_Branch]:
-        """Return all branches. A server that does not answer keeps those that it had."""
+        """Send the query, and return all prepared branches. If a server fails, its last known branches count."""
         self.error = ""
         for server in self._servers():
             result = await self._application.queries.run(query, server)
@@ -107,7 +113,9 @@ class Branches:
         usual = [message for request in self._warm_up.requests for message in request.messages]
         used = {each.dest for each in usual if prepares_branch(each.label)}
         used |= {client.service_of(each.dest) for each in client.messages_since(0) if prepares_branch(each.label)}
-        has_pooler = not used.issubset(readable)  # Any server may be behind it.
+        # A branch that went to a service which we cannot ask has passed a connection pooler. Any server may be behind
+        # the pooler, so we then ask all servers.
+        has_pooler = not used.issubset(readable)
         return [name for name in readable if name in used or name in self._ids or has_pooler]
 
     def _are_ended_by_client(self) -> bool:

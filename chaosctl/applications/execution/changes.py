@@ -1,6 +1,14 @@
 """Watches what an application changes: its rows and Redis keys, the calls to its stubs, and its declared effects.
 
-A server sends its tables in numbered *parts*, and after the first reading only those that have changed.
+`begin` reads all data before a request. Each `read` reads the data again, and returns the differences as `Change`s:
+
+    totals, changed: votes +1 (1 -> 2)
+    votes, new: voter "<id>"
+
+This module finds the old and the new version of each row. The `Flattener` of `reference/rows.py` turns the two versions
+into a `Change`, which has a *cell* for each column or JSON path that differs.
+
+A server sends its tables in numbered *parts*. After the first reading, it sends only the parts that have changed.
 """
 
 import re
@@ -41,7 +49,7 @@ FLEETING_S = 90
 
 
 _ChangedRow = tuple[str, Row | None, Row | None]
-"""A table, the old row and the new one."""
+"""A table, the old row and the new row. The old row is None after an insert, and the new row after a delete."""
 
 
 class ChangeWatcher:
@@ -51,11 +59,11 @@ class ChangeWatcher:
         self.error = ""
         """Why the last reading failed, if it did."""
         self.too_large: set[str] = set()
-        """The tables that are not read."""
+        """The tables that are too large to be read."""
         self.hidden: set[str] = set()
         """The tables that the login may not see."""
         self.unsettled_ids: set[str] = set()
-        """The earlier requests whose work may still come."""
+        """The IDs of the earlier requests whose work may still come."""
         self.stages = Stages(client, self._read_server)
         self._application = application
         self._client = client
@@ -73,7 +81,8 @@ class ChangeWatcher:
     def saw_message(self, message: LabelledMessage) -> None:
         self.stages.saw_message(message)
         callee = self._client.service_of(message.source if message.is_answer else message.dest)
-        if callee in self._stubs and message.label != UNREAD_REQUEST:  # One call may take any number of turns.
+        # In a protocol that we cannot read, one call may take any number of messages, so we cannot count its calls.
+        if callee in self._stubs and message.label != UNREAD_REQUEST:
             self._stub_messages.append(message)
 
     def flattener(self) -> Flattener:
@@ -96,10 +105,13 @@ class ChangeWatcher:
         return counts
 
     async def begin(self, own_ids: Collection[str]) -> None:
-        """Watch from now on. A row that has only other IDs than these belongs to an earlier request."""
+        """Count changes from now on.
+
+        `own_ids` are the IDs of the requests under test. A row that has only other IDs belongs to an earlier request.
+        """
         await self._read_servers()
         for service, server in self._servers.items():
-            if self._own_ids:  # At first, all rows are new.
+            if self._own_ids:  # Skip the first reading, in which all rows look new.
                 self._note_new_keys(service, list(islice(server.changed_rows(), MAX_CHANGES)))
             server.parts_before.clear()
         self._start_s = time.time()
@@ -111,7 +123,7 @@ class ChangeWatcher:
         self._own_ids = own_ids
 
     async def read(self) -> list[Change]:
-        """Return the changes since `begin`, with their secrets. Check `error` afterwards."""
+        """Return the changes since `begin`, which are not yet redacted. Check `error` afterwards."""
         await self._read_servers()
         flattener = self.flattener()
         changes = [*self._changed_effects(flattener), *self._calls(flattener)]
@@ -238,7 +250,10 @@ class ChangeWatcher:
         return fields
 
     def _note_new_keys(self, service: str, rows: list[_ChangedRow]) -> set[tuple[str, str]]:
-        """Return the table and the key of each new row. The key of a row in Redis is the number in its name."""
+        """Return the table and the key of each new row, and remember the highest numeric key of each table.
+
+        In Redis, each number in the name of a new entry counts as a key, such as 17 in `order:17`.
+        """
         keys: list[tuple[str, object]] = []
         for table, old, row in rows:
             if old is not None or not row:
@@ -253,7 +268,11 @@ class ChangeWatcher:
         return {(table, str(key)) for table, key in keys}
 
     def _with_newest_rows(self, change: Change) -> Change:
-        """Note in the change which of its numbers have become the key of a table's newest row, and return it."""
+        """Fill in `change.newest_of`, and return the change.
+
+        A number that has changed to the key of a table's newest row may be a cursor, with which a program notes how far
+        it has read that table.
+        """
         for path, (old, new) in change.cells.items():
             if not isinstance(old, float):
                 continue
@@ -308,7 +327,10 @@ class ChangeWatcher:
 def _with_updates(
     rows: list[_ChangedRow], layouts: dict[str, TableRows], flattener: Flattener
 ) -> Iterator[_ChangedRow]:
-    """Yield the rows, and join the two versions of each that has no primary key."""
+    """Yield the changed rows, with the updates in tables without a primary key restored.
+
+    Without a key, an update looks like one row that is gone and another that is new. We pair such rows up again.
+    """
     for table, of_table in groupby(rows, key=lambda row: row[0]):
         pairs = [(old, new) for _table, old, new in of_table]
         if not layouts[table].key:
@@ -327,7 +349,11 @@ def _mark_foreign_keys(change: Change, layout: TableRows, row: Row, new_keys: se
 
 
 def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
-    """Return the traits that tell a row from the others of its table."""
+    """Return the *traits* that say which row of its table has changed, because the changed cells do not show that.
+
+    One trait is the primary key of a row that existed before. The other traits name each field of the request whose
+    value is in the row. Their name says everything, so their value is "".
+    """
     row = old or new or {}
     traits = {}
     for column, value in row.items():
@@ -420,7 +446,7 @@ def _insert_order(table_and_key: tuple[str, str]) -> tuple[str, int, str]:
 
 
 def _rows_by_key(parts: _Parts) -> defaultdict[tuple[str, str], list[list[object]]]:
-    """Group rows by table and primary key. A group has several if equal rows lack such a key."""
+    """Group rows by table and key. A group has several rows only if a table without a primary key has equal rows."""
     groups: defaultdict[tuple[str, str], list[list[object]]] = defaultdict(list)
     for (table, _number), rows in parts.items():
         for key, row in rows:

@@ -1,7 +1,10 @@
 """Warms an application up, and then runs trials one after the other. They come from the file, or from a `TrialQueue`.
 
-`trial.py` runs one trial. This module decides how often: again if the fault did not happen, up to `count` times until
-it goes wrong, and after a failover once more with the replica back (`failover.py`).
+`trial.py` runs a trial once. This module decides how often to run it:
+
+- If the fault did not happen, and that may have been chance, the trial gets a second try.
+- A trial with a `count` runs up to that many times, until it goes wrong.
+- A failover gets a *follow-up*: one more request after the failed replica is back (`failover.py`).
 """
 
 from dataclasses import dataclass
@@ -32,11 +35,15 @@ from chaosctl.services.requests.application import Application
 
 
 class QueuedTrial(NamedTuple):
-    """A trial, and the causes for which other trials have waited in vain. The runner adds to them."""
+    """A trial that a search wants to have run."""
 
     name: str
     fault: TrialTable
     known_causes: set[str]
+    """What earlier trials have waited for in vain, so that this trial waits only briefly for the same thing.
+
+    The runner adds what this trial waits for in vain.
+    """
 
 
 class TrialQueue(Protocol):
@@ -51,7 +58,11 @@ class TrialQueue(Protocol):
         """Show what the runner waits for."""
 
     def is_up(self, warm_up: WarmUp | None, cache: WarmUpCache | None = None) -> None:
-        """Note that the application has served the scenario once, and later that the warm-up is over."""
+        """Note the progress of the warm-up.
+
+        The runner calls this twice: with None when the application has served the scenario once, and with the results
+        when the warm-up is over.
+        """
 
     async def take(self) -> QueuedTrial | None:
         """Wait for the next trial. Return None at the end."""
@@ -118,6 +129,7 @@ class Trials:
         )
 
     async def _serve(self, queue: TrialQueue) -> None:
+        """Run the trials of a search until it has no more. Then get stack traces for the confirmed suspects."""
         references = self._runner.references
         confirmed = []
         while not self._health.is_broken and (queued := await queue.take()):
@@ -142,17 +154,22 @@ class Trials:
         return trial
 
     async def _run_and_record(self, planned: Trial, known_causes: set[str]) -> Trial:
-        """Record a trial, and its follow-up if it needs one. Return the last that looks wrong, if any does."""
+        """Run and record a trial, and its follow-up if it needs one.
+
+        If there is a follow-up, we return its record, except when only the trial itself looks wrong.
+        """
         trial = await self._runner.run(planned, known_causes)
         if _may_be_injected_next_time(trial):
             trial = await self._runner.run(planned, known_causes)
-        if self._needs_follow_up(trial) and not self._health.last_fault:  # A restart has ended any second leader.
+        # The follow-up looks for a second leader that the failover has left. If the programs were restarted since,
+        # which clears `last_fault`, any second leader is gone. So the failover has to happen again.
+        if self._needs_follow_up(trial) and not self._health.last_fault:
             trial = await self._runner.run(planned, known_causes)
         trial = await self._with_assertions(trial, planned, known_causes)
         self._record(trial)
 
         if self._needs_follow_up(trial):
-            self._health.last_fault = None  # So that no restart comes between the two.
+            self._health.last_fault = None  # Otherwise the programs might be restarted before the follow-up.
             follow_up = await self._runner.run(planned, known_causes, after=trial.injection.absence)
             self._record(follow_up)
             if self._looks_wrong(follow_up) or not self._looks_wrong(trial):
@@ -160,9 +177,11 @@ class Trials:
         return trial
 
     async def _with_assertions(self, trial: Trial, planned: Trial, known_causes: set[str]) -> Trial:
-        """Return the trial with the scenario's result from a second run, if the wait for late work has outlasted it.
+        """Return the trial, with the result of the scenario's assertions from a second run if the first had none.
 
-        That wait has shown that the data stays as it is. So a run that ends in the same way waits only briefly.
+        The scenario may time out while chaosctl keeps its answer back and waits for late work. Its assertions then do
+        not count. But the long wait has shown that the data stays as it is. So a second run that ends in the same way
+        waits only briefly, which lets the scenario get its answer sooner.
         """
         is_final = not (trial.waiting.pending or trial.is_cut_short or trial.outage)
         if not (trial.scenario.has_timed_out and is_final and self._looks_wrong(trial)):
@@ -187,7 +206,10 @@ class Trials:
         return isinstance(advice, NothingWrong) or advice.is_question
 
     async def _reset_for_stacks(self, confirmed: Trial) -> None:
-        """Get a stack trace for a confirmed trial, unless it has one, or the reset for that has run as a trial."""
+        """Reset the connection at a confirmed trial's message, so that the program logs where it sends that message.
+
+        This is not needed if the trial already has such a stack trace, or if the same reset has run as a trial.
+        """
         reset = confirmed.reset_for_stacks
         if reset is None or self._health.is_broken or any(each.fault == reset for each in self._reference.trials):
             return

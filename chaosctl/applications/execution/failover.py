@@ -3,8 +3,10 @@
     active      --- SELECT --- (UPDATE is held) paused . . . . . . . . . . . . . . back --- UPDATE --->
     standby                                       gets the lease --- SELECT --- UPDATE
 
-That is the stale leader of M. Kleppmann, "How to do distributed locking" (2016). The hold alone would not do, because
-another thread may go on renewing the lease. A standby fails before the request, and comes back during the hold.
+That is the stale leader of M. Kleppmann, "How to do distributed locking" (2016). It is not enough to hold the UPDATE
+back, because another thread may go on renewing the lease. So the whole replica is paused, isolated or crashed.
+
+A trial may fail a standby instead. The standby then fails before the request, and comes back during the hold.
 With `against`, the new leader also does the work of a second request, which the stale write may then overwrite.
 
 Two leaders do harm only if both read a job before one has finished it. So the driver then sends a *follow-up*: one more
@@ -34,7 +36,10 @@ MIN_ROUND_NS = NS_PER_S
 
 @dataclass
 class Failover:
-    """Carries out a `FailoverTrial`. A wait in vain is added to `known_causes`, and not repeated."""
+    """Carries out a `FailoverTrial`.
+
+    If no replica takes over, that is noted in `known_causes`, so that later trials wait only briefly for a takeover.
+    """
 
     fault: FailoverTrial
     trial: Trial
@@ -42,7 +47,7 @@ class Failover:
     schedule: Schedule
     known_causes: set[str]
     absence: Absence | None
-    """Which replica was away, and for how long. A follow-up gets that of the trial before it."""
+    """Which replica was away, and for how long. A follow-up inherits this from the trial that it follows."""
 
     def __post_init__(self) -> None:
         self._harness = self.replicas.harness
@@ -59,19 +64,23 @@ class Failover:
         if self.fault.standby and not self.trial.is_follow_up:
             nodes = await self.replicas.active_first(self._service)
             await self._fail_standby(nodes[-1])
-        # A crash loses its message. One that is held would keep the connection open, and with it an advisory lock.
+        # A crash happens right at the message, which is lost. We do not hold the message first, because a held message
+        # would keep its connection open, and with the connection any advisory lock.
         if self.trial.active_failure == "crash":
             self._failure = self._add(self.fault.injected())
             return self._failure
         return self._add(HoldOneMessage(when=self.fault.when.as_when()))
 
     def entry_for(self, program: str) -> int:
-        """Return the number of a replica that can take the request. The scheduler may run inside the API."""
+        """Return the number of a replica of `program` that has not failed, and so can take the request.
+
+        The failed replica may belong to the program that serves requests, because a scheduler may run inside the API.
+        """
         has_first_failed = self._client.replicas_of(program)[0] == self._node
         return 1 if has_first_failed else 0
 
     async def during_hold(self, held: LabelledMessage) -> None:
-        """Return when the other replicas have had their chance to do the same work."""
+        """Fail the active replica or bring the standby back, and give a rival time to do the held message's work."""
         if self._hits_active:
             self._fail(held.source if held.source in self._nodes else held.dest)
             await self._wait_for_takeover(held)
@@ -88,12 +97,12 @@ class Failover:
             self.absence = replace(self.absence, length_s=(self._back_ns - self._failed_ns) / NS_PER_S)
 
     async def wait_for_return(self) -> None:
-        """Wait for the replica and for the work that was held. All looks right until that has arrived."""
+        """Wait until the replica is back and its held work is over, because only then can a stale write show."""
         await self._wait_for_message()
         await self._let_work_end()
 
     async def _wait_for_message(self) -> None:
-        """Wait until the replica shows that it runs. It may have nothing to send."""
+        """Wait for a message from the returned replica, but only for the `settle` time, as it may have none to send."""
 
         def is_silent() -> bool:
             return all(each.source != self._node for each in self._client.messages_since(self._back_ns))
@@ -120,7 +129,8 @@ class Failover:
     async def _leads_after_one_error(self, node: str) -> bool:
         """Reset one poll of a standby, and return whether it then polls as the leader does.
 
-        One error is all that it gets: a false leader may exit at the next, as in redbeat#208, and so hide its bug.
+        We cause only one error, because a standby that wrongly leads may exit at a second error, and so hide its bug.
+        That happens in redbeat#208.
         """
         client = self._client
         since_ns = self._clock.now_ns()
@@ -133,7 +143,8 @@ class Failover:
             await self._let_work_end()
             since_ns = self._clock.now_ns()
             await self._let_work_end()
-        # Only the last round counts: one that leads just while the errors last needs more of them.
+        # Only the last round of polls counts. A standby that leads only while errors last has stopped by then, and the
+        # caller isolates it to cause more errors.
         sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
         return not sent.isdisjoint(self.replicas.active_polls[self._service])
 
@@ -142,7 +153,9 @@ class Failover:
         self._failed_ns = self._back_ns = self._clock.now_ns()
         self.absence = Absence(node=node)
         keys: dict[str, object] = {"when": None, "target": node}
-        if self.fault.by == "isolation":  # Without its other servers, a false leader could do no harm.
+        # Isolate the replica only from the servers that hold its lease. If it could not reach its other servers either,
+        # it could do no harm as a false leader.
+        if self.fault.by == "isolation":
             keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
         if not self._failure:
             self._failure = self._add(self.fault.injected().model_copy(update=keys))

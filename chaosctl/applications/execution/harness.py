@@ -1,7 +1,11 @@
 """The test harness of one instance: brings the scenario to a request, and makes reference runs of that request.
 
 A reference run has no fault, so the application itself gives the right answer for every trial. `warm_up.py` makes the
-first ones. Those of two requests in a row are made when a trial first needs them.
+first reference runs. A reference run of two requests in a row is made when a trial first needs it.
+
+As in `playback.py`, an *iteration* is one run of the user's scenario, and a *step* is one of its requests. To test the
+step `POST /pay`, for example, the harness starts a new iteration, passes on the earlier requests that create the order,
+and stops when the scenario sends `POST /pay`. The caller then sends that request, with or without a fault.
 """
 
 import json
@@ -37,7 +41,10 @@ MAX_TEXTS_OF_ANSWER = 32
 REFERENCE_RUN_COUNT = 3
 
 MAX_ATTEMPTS = 3
-"""For one reference run, because an error may come from a dead connection that an earlier fault left in a pool."""
+"""How often a reference run is tried while it gets errors.
+
+An error may only come from a dead connection that an earlier fault has left in a pool.
+"""
 
 MIN_WORK_PAUSE_NS = 500 * NS_PER_MS
 
@@ -46,7 +53,7 @@ AFTERMATH_NS = 200 * NS_PER_MS
 
 
 class ObservedRun(NamedTuple):
-    """A reference run before it is recorded: with its secrets, and with all messages, also of the background."""
+    """A `ReferenceRun` before it is redacted and recorded. It also has all messages, including the background."""
 
     replies: list[Reply]
     changes: list[Change]
@@ -69,7 +76,10 @@ class WaitingIterations(NamedTuple):
         return any(playback.iteration and playback.iteration.abandoned_request for playback in self.playbacks)
 
     async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
-        """Let the scenarios go on with these replies. Return the last output of one that fails by itself, or None."""
+        """Give the scenarios these replies, and let them run to their end.
+
+        Returns the last lines of output of a scenario that fails by itself (see `Playback.finish`), or else None.
+        """
         sent = [SentStep(*parts) for parts in zip(self.steps, self.requests, replies, strict=True)]
         if len(self.playbacks) == 1:  # One user has sent all requests, perhaps in another order than the scenario's.
             sent_by_user = [sorted(sent, key=lambda each: each.step.number)]
@@ -115,7 +125,11 @@ class Harness:
 
     @asynccontextmanager
     async def iterations_at(self, steps: Sequence[ScenarioStep], race: Race | None) -> AsyncIterator[WaitingIterations]:
-        """Bring new iterations up to the first of one or two steps, and end them afterwards. Raises Diverged."""
+        """Bring new iterations up to the first of one or two steps, and end them afterwards. Raises Diverged.
+
+        A race of two users gets an iteration for each user. Otherwise one iteration supplies all requests. If the
+        scenario has not sent the later request yet, we predict that request (`prediction.py`).
+        """
         first = min(steps, key=lambda step: step.number)
         donor = await self._donor(first, max(steps, key=lambda step: step.number))
         with ExitStack() as stack:
@@ -129,7 +143,11 @@ class Harness:
             yield WaitingIterations(playbacks, steps, requests)
 
     async def _donor(self, first: ScenarioStep, later: ScenarioStep) -> Transcript | None:
-        """Let another iteration draw the free values of a request that is sent ahead of its time, if it has any."""
+        """Return the transcript of a *donor* iteration, or None if `later` can be predicted without a donor.
+
+        To send `later` before `first` is answered, we must build the request ourselves. It may contain values that the
+        scenario makes up, such as a name. The donor runs up to that request only to supply such values.
+        """
         if later not in first.templates or not first.templates[later].needs_donor:
             return None
         with closing(self.start(later.scenario)) as playback:
@@ -157,6 +175,7 @@ class Harness:
             if not any(reply.is_error for reply in run.replies):
                 break
         first = run.replies[0]
+        # The first request must get its usual status, unless we have reversed the order of the scenario.
         if first.status != steps[0].status and steps[0].number <= steps[-1].number:
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
         return run
@@ -181,7 +200,7 @@ class Harness:
     ) -> bool:
         """Return whether the scenario passes if these steps come one after the other, or the second one first.
 
-        It gets their answers after `held_ns` at the earliest.
+        The scenario gets the answers after `held_ns` at the earliest, so that it waits as it did in a trial.
         """
         order = -1 if is_overtaken else 1
         with suppress(Diverged):
@@ -233,7 +252,8 @@ class Harness:
     ) -> None:
         """Wait until one of the steps of a reference run causes no more messages.
 
-        If its user sends it in the order of the scenario, earlier reference runs have shown what to wait for.
+        If the step is sent at its usual place in the scenario (`is_in_order`), earlier reference runs have shown which
+        messages to wait for. Otherwise we can only wait for silence, and do so for longer if a worker may have a job.
         """
         client = self.client
         if step.quiet_ns and is_in_order:
@@ -266,7 +286,11 @@ class Harness:
         return changes
 
     def answer_of(self, reply: Reply) -> Answer:
-        """Return what may be recorded of a reply."""
+        """Return what may be recorded of a reply.
+
+        The body may contain secrets, so only digests are kept. The *shape* of an answer is the keys at the top of its
+        JSON body, and the target of a redirect.
+        """
         if (response := reply.response) is None:
             return Answer(status=reply.status, is_error=reply.is_error)
         body: object = response.body.decode(errors="replace")

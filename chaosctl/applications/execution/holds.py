@@ -9,6 +9,13 @@ We do not guess that time, but watch for its effect, for at most `recovery_timeo
     poll            the second request of a race has committed, and a program has polled its rows
     recovery        a program has ended a prepared branch of its two-phase commit
     timer           a broker has checked back, or a sweeper has changed the rows of its request (`timers.py`)
+
+For example, `orders` calls `payments`, and we hold the call. `orders` times out, and sends a *compensation*, which is a
+call that undoes the payment. Only then does the original call arrive. The hold has *outlasted* the timeout. If the
+awaited event does not come, the result says why in `not_outlasted`.
+
+A *sweeper* is a periodic job that looks for unfinished rows. A broker *checks back* when it asks a producer what has
+become of a transaction.
 """
 
 from collections.abc import Callable
@@ -29,7 +36,7 @@ from chaosctl.support.units import NS_PER_S, to_ns
 MAX_HELD_RETRIES = 4
 
 EXPIRY_MARGIN_NS = NS_PER_S
-"""A program may compare whole seconds."""
+"""How long we wait beyond the expiry of a lock, because a program may compare times in whole seconds."""
 
 
 class Hold:
@@ -52,7 +59,10 @@ class Hold:
         self._request = harness.reference.warm_up.request(step.name)
         is_patient = trial.until and (trial.race or trial.until == "timer")
         self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if is_patient else 0
-        """How much longer the clients wait. Without an answer, a lost update would look like a failure."""
+        """How much longer than usual the clients wait for their answers.
+
+        If a client gave up during the hold, a lost update would look like an ordinary failed request.
+        """
 
     def result(self) -> HoldResult:
         return HoldResult(
@@ -85,6 +95,11 @@ class Hold:
             await self._outlast_call(held)
 
     def release(self) -> None:
+        """Let the held messages go on.
+
+        With `until`, note how long the hold took. Otherwise note any call that has timed out meanwhile, because its
+        caller may have retried it.
+        """
         messages = self.messages()
         if messages and self._trial.until:
             self._held_s = round((self._clock.now_ns() - messages[0].time_ns) / NS_PER_S, 1)
@@ -101,7 +116,7 @@ class Hold:
         calls = {(each.connection, each.exchange) for each in self.messages() if not each.is_answer}
 
         def is_unanswered() -> bool:
-            # Earlier answers of a transaction have the same exchange.
+            # All messages of a transaction share one exchange number, so skip the answers from before the hold.
             later = dropwhile(lambda each: not each.hold, client.messages_since(self._since_ns))
             answers = (each for each in later if each.is_answer)
             return not calls <= {(each.connection, each.exchange) for each in answers}
@@ -135,7 +150,11 @@ class Hold:
     # Races.
 
     async def outlast_lock(self) -> None:
-        """Wait until the lock is gone, if `until` says so. A holder that stalls cannot extend it either."""
+        """Wait until the request's lock has expired, if `until` is "lock-expiry".
+
+        We imitate a holder that has stalled, and such a holder could not extend its lock. So its writes to the lock are
+        held too.
+        """
         lock = self._request.lock
         messages = self.messages()
         if not (self._trial.until == "lock-expiry" and lock and messages):
@@ -144,7 +163,9 @@ class Hold:
             self._not_outlasted = f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted"
             return
         has_expired = trio.Event()
-        # A late UPDATE would bring a row back to life. A key stays gone, and its connection is often the only one.
+        # If the lock is a row, a late UPDATE would bring it back to life, so extensions are held until the release. An
+        # expired Redis key stays gone. Its extensions are held only until the expiry, because they often block the
+        # program's only connection to Redis.
         is_row = any(each.is_sql and lock.name in each.writes for each in self._request.messages)
 
         def hold_extension(message: LabelledMessage) -> None:
@@ -158,7 +179,10 @@ class Hold:
         self._expired_lock = lock.name
 
     async def let_through(self, second: ScenarioStep, sent_ns: int, is_answered: Callable[[], bool]) -> None:
-        """With `until`, wait for all work of the second request. A careful program may rightly keep it waiting."""
+        """In a race with `until`, wait for the answer and for all work of the second request.
+
+        The waits are bounded, because a careful program may rightly keep the second request waiting.
+        """
         client = self._client
         lock = self._request.lock
         if not self._trial.until or self._not_outlasted:
@@ -168,12 +192,17 @@ class Hold:
             sent_ns, second.background_work, client.wait_limit_ns + self._harness.work_pause_ns
         )
         await client.wait_for_quiet(second.quiet_ns)
+        # If the lock's length is unknown, we have only assumed that it expired. Missing work shows that it did not.
         if self._expired_lock and lock and not lock.lasts_s and client.missing_since(sent_ns, second.work):
             self._not_outlasted = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
             self._expired_lock = ""
 
     def look_for_stale_write(self, later: list[LabelledMessage]) -> None:
-        """Note whether all work from the held write on went as usual."""
+        """Note whether the servers accepted the first request's writes although its lock had expired.
+
+        `later` has the messages after the release. The writes count as accepted if all usual messages from the held
+        write on have come, and no unusual commit may have taken them back.
+        """
         lock = self._request.lock
         if not (self._expired_lock and lock):
             return
@@ -191,7 +220,10 @@ class Hold:
         self._has_stale_write = is_complete and not is_taken_back
 
     def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
-        """Return the usual messages of the held write's transaction and of the later ones, but for the release."""
+        """Return the usual messages from the held write on that belong to a transaction which commits.
+
+        A later transaction that writes to the lock is left out, because it releases the lock.
+        """
         trigger = self._trial.fault.trigger
         assert trigger, "a held message has fired the trigger"
         held = *self._client.kind_of(self.messages()[0]), trigger.nth
@@ -212,6 +244,7 @@ class Hold:
             self._hung_s = self._timeout_ns / NS_PER_S
 
     async def _outlast_call(self, held: LabelledMessage) -> None:
+        """Hold a call until a retry or a compensation has overtaken it, or until neither can be expected any more."""
         client = self._client
         caller, callee, _ = client.kind_of(held)
         with client.watching(lambda message: self._hold_retry(message, held)):
@@ -230,9 +263,12 @@ class Hold:
             self._not_outlasted = f"{caller} gave up, but sent {callee} no retry or compensation {within}"
 
     def _is_in_vain(self, held: LabelledMessage) -> bool:
-        """Return whether the short wait is over, and neither a timeout that matters nor a sweeper is in sight.
+        """Return whether to stop waiting before `recovery_timeout`, because nothing more is likely to happen.
 
-        The timeout of a caller that only passes a request on matters no more when its own client has left.
+        Once `short_wait_ns` has passed, there are two reasons to stop:
+
+        - The caller has given up, the application is silent, and no sweeper seems to look at what was written.
+        - The caller still waits, but it only passes the request on, and its own client has already left.
         """
         client = self._client
         wait_ns = short_wait_ns(self._timeout_ns)
@@ -243,12 +279,15 @@ class Hold:
             recent = client.messages_since(self._clock.now_ns() - wait_ns)
             return client.silence_ns() > wait_ns and not any(may_sweep(each, written) for each in recent)
         caller = client.service_of(held.source)
-        steps = [each for each in self._request.messages if each.source == caller and is_commit(each)]
+        commits_of_caller = [each for each in self._request.messages if each.source == caller and is_commit(each)]
         has_client_left = bool(self._replies) and not self._replies[0].response
-        return len(steps) == 1 and has_client_left
+        return len(commits_of_caller) == 1 and has_client_left
 
     def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
-        """Hold a retry of the held call too. A caller may retry for ever, so one gets through at half time."""
+        """Hold `message` too if it is a retry of the held call, so that the caller runs out of retries.
+
+        A caller may retry for ever. So retries get through after `MAX_HELD_RETRIES`, or after half of the timeout.
+        """
         if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
             return
         has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
@@ -267,17 +306,22 @@ class Hold:
         return all(each.is_abandoned for each in held) or (is_awaited and any(each.response for each in self._replies))
 
     def _is_followed_up(self, held: LabelledMessage) -> bool:
-        """Return whether the callee has been asked for another change: by the caller, a recovery job or a broker."""
+        """Return whether the callee has been asked for another change: by the caller, a recovery job or a broker.
+
+        Two things must happen in order. First the callee gets a *job*, which is a message that may ask it for work.
+        Then an answer to or from the callee confirms a commit, or reports an error.
+        """
         client = self._client
         callee = client.service_of(held.dest)
         has_got_job = False
         for message in client.activity_since(held.time_ns):
             kind = client.kind_of(message)
-            is_from_caller = kind.source == client.service_of(held.source)  # Also its answer to a check-back.
+            # Any message from the caller can be a job, even an answer, such as the answer to a broker's check-back.
+            is_from_caller = kind.source == client.service_of(held.source)
             is_job = message.is_delivered and bool(message.ids or not message.is_answer or is_from_caller)
             if is_job and kind.dest == callee:
-                has_got_job = True  # Without a job, a commit is that of the callee's own timer.
-            # Usual work that comes at once was begun beside the held call.
+                has_got_job = True  # Without a job, a commit would come from the callee's own timer.
+            # A usual commit that follows at once is no reaction to the hold. It was begun in parallel to the held call.
             is_parallel = kind in self._step.commits and message.time_ns - held.time_ns < MIN_WORK_PAUSE_NS
             is_change = message.commits or kind.label.startswith(AnswerKind.ERROR)
             is_answer_at_callee = message.is_answer and callee in (kind.source, kind.dest)
@@ -294,6 +338,7 @@ class Hold:
             return False
         self._given_up_ns = self._given_up_ns or self._clock.now_ns()
         silence_ns = min(client.silence_ns(), self._clock.now_ns() - self._given_up_ns)
-        # The warm-up misses a slow poll. It breaks this silence, if there is something that it could find.
+        # The warm-up may have missed a recovery job that polls rarely. If the request has written something that such a
+        # job could find, we require a silence of twice the `settle` time, so that the poll can show up.
         enough_ns = 2 * self._harness.application.settle_ns if written else client.wait_limit_ns
         return silence_ns > enough_ns

@@ -25,17 +25,19 @@ from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.support.units import NS_PER_MS
 
 LOCK_WAIT_NS = 250 * NS_PER_MS
-"""A request that has had no answer from a server for this long waits for a lock."""
+"""If a server has not answered a request for this long, we assume that the request waits for a lock."""
 
 FIRST, SECOND = 0, 1
-"""The two requests of a race, which are also the replicas that get them."""
+"""The positions of the two requests in a race. Each request goes to the replica with the same number."""
 
 
 class _Overlap(NamedTuple):
     """How the second request of a race has run beside the first."""
 
     is_serialized: bool
+    """Whether the second request only waited for the first, so that no race happened."""
     second_messages: list[int]
+    """The IDs of the messages of the second request, and of any replica that took over the work of the first."""
 
 
 class Injector:
@@ -87,6 +89,7 @@ class Injector:
 
     @property
     def _has_begun(self) -> bool:
+        """Whether the fault has struck."""
         return self._planned.occurrence_count > 0
 
     # A fault.
@@ -137,7 +140,7 @@ class Injector:
         self._schedule.end_hold(self._planned)
 
     async def _wait_for_trigger(self) -> None:
-        """Wait until the fault has begun or the work of the request is over. The trigger no longer waits then."""
+        """Wait until the fault has begun or the request's work is over. Then disarm the fault's trigger."""
         client = self._client
         step = self._steps[0]
         pause_ns = self._harness.work_pause_ns
@@ -201,7 +204,9 @@ class Injector:
     async def _wait_for_second(self, replies: dict[int, Reply], since_ns: int) -> None:
         """Wait until the second request of a race has ended, or seems to wait for the first."""
         client = self._client
-        has_to_wait_for_work = FIRST in replies  # Then a worker is held, and another one should get the second's job.
+        # If the first request is already answered, the held message belongs to a worker. The race is then between
+        # workers, so we also wait until another worker has done the job of the second request.
+        has_to_wait_for_work = FIRST in replies
 
         def may_still_run() -> bool:
             silence_ns = min(client.silence_ns(), self._clock.now_ns() - since_ns)
@@ -220,13 +225,19 @@ class Injector:
 
 
 def _of_other_nodes(held: list[LabelledMessage], messages: list[LabelledMessage]) -> list[LabelledMessage]:
-    """Return the messages without those of the stalled node. They show a replica that takes its job over."""
+    """Return the messages that do not involve the node which the hold has stalled.
+
+    They show whether another replica takes over the job of that node. `held` has the held message, or is empty.
+    """
     stalled = {each.dest if each.is_answer else each.source for each in held}
     return [each for each in messages if stalled.isdisjoint([each.source, each.dest])]
 
 
 def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessage], *, is_answered: bool) -> bool:
-    """Return whether the second request of a race has got anywhere. Ask before the release."""
+    """Return whether the second request of a race has made progress while the first was held.
+
+    Call this before the release, because it depends on which messages are not yet delivered.
+    """
     has_run = is_answered or any(each.connection and each.is_delivered for each in during_hold)
     # On a shared connection, a write of the second request cannot overtake the one that is held.
     blocked = {each.connection for each in held}
@@ -235,7 +246,11 @@ def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessag
 
 
 def _reads_next(held: list[LabelledMessage], later: list[LabelledMessage]) -> bool:
-    """Return whether a read follows a held answer at once: the second request has then got the shared connection."""
+    """Return whether an answer was held, and the first message after its release is a read.
+
+    We take this as a sign that the two requests share a connection, and that the second request has got its turn. The
+    requests have then overlapped after all.
+    """
     if not later or not any(each.is_answer for each in held):
         return False
     return bool(later[0].reads) and not later[0].writes
@@ -246,7 +261,8 @@ def _rest_of_second(
 ) -> list[LabelledMessage]:
     """Return the second request's messages after the release.
 
-    Its connections identify them, because the first request can get one of those only when the second has freed it.
+    We recognize these messages by the connections that the second request used during the hold. The first request can
+    get such a connection only after the second request has freed it.
     """
     connections = {message.connection for message in during_hold if message.connection}
     return [each for each in later if each.connection in connections or each.dest == reply.row.client]

@@ -3,16 +3,17 @@
 There is one rule: read the changes and ask the oracle again, until it says "done" and nothing is pending, or until
 nothing has changed for long enough. Work is *pending* if a queue has grown, or a job is unfinished in a polled table.
 
-    so far (the first line that fits)       long enough
+    the state (the first line that fits)    how long nothing must change
     work is missing, and has a deadline     `expect.deadline`
     the file has `[expect.pending]`         `recovery_timeout` while that counts work, and else the `settle` time
     wrong, and work is pending              `recovery_timeout`: two unfinished jobs may look like a doubled one
     missing, and a timer may finish it      `recovery_timeout`, because a sweeper may poll rarely
     missing, with work in the background    three times the `settle` time
-    a new status in a polled table          the same, because "cancelling" may become "cancelled"
+    a new status in a polled table          three times `settle`, because "cancelling" may become "cancelled"
     anything else                           the `settle` time
 
-One bug often makes dozens of trials wait. So a search gives each cause that time only once.
+One bug often makes dozens of trials wait for the same thing. So each wait has a *cause*, a text that says what it waits
+for. After a wait in vain, the cause is added to `known_causes`, and later waits with that cause are *cut short*.
 """
 
 from collections.abc import Iterator
@@ -37,7 +38,7 @@ UNDECLARED_SETTLE_FACTOR = 3
 
 @dataclass
 class LateWork:
-    """The wait of one trial. `known_causes` have had the whole time already, and this wait adds its own."""
+    """One trial's wait for late work. If the wait is in vain, it adds its cause to `known_causes`."""
 
     trial: Trial
     attempts: Attempts
@@ -65,10 +66,11 @@ class LateWork:
             await self.harness.client.wait_for_quiet(self.attempts.steps[0].quiet_ns)
             return await self.attempts.read(), Waiting()
 
-        recovery.has_timed_out = False  # Each trial gets the whole examination.
+        # `Recovery` normally examines only the first outage of a run, but here each trial needs its own result.
+        recovery.has_timed_out = False
         unserved = await recovery.find_outage(self._wait, recovery.work_timeout_ns)
         outage = None
-        if unserved and unserved[0].is_required:
+        if unserved and unserved[0].is_required:  # `Recovery` sets this if a restart has ended the wait.
             outage = Outage(
                 what=f"Until then, {unserved[0].error}.",
                 did_restart_help=True,
@@ -78,8 +80,13 @@ class LateWork:
         return self._observation, replace(self._waiting, outage=outage)
 
     async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait on behalf of `Recovery`, and report a failure to it if missing work is still pending."""
-        self.known_causes.discard(self._cause)  # In a further call, `Recovery` wants to wait longer.
+        """Wait once for the trial's work. `Recovery.find_outage` calls this, up to three times.
+
+        Returns one failure if work is missing and still pending after a full wait. `Recovery` then waits again, and
+        finally restarts the programs. Otherwise the list is empty, even if the changes look wrong.
+        """
+        # If `Recovery` calls again, it wants to wait longer. Our own previous call must not cut that wait short.
+        self.known_causes.discard(self._cause)
         if not await wait_for_work(self._clock, partial(self._look, timeout_ns), limit_ns=2 * timeout_ns):
             return []
         self.known_causes.add(self._cause)
@@ -94,7 +101,8 @@ class LateWork:
         await self._retry_if_due()
         await harness.client.wait_for_quiet(max(step.quiet_ns for step in self.attempts.steps))
         in_doubt = self._waiting.in_doubt or await harness.branches.wait(self.known_causes)
-        backlog = await harness.backlog.read()  # First: work that ends between two queries then shows in one.
+        # Read the backlog before the changes. A job that ends between the two queries then shows in at least one.
+        backlog = await harness.backlog.read()
         self._observation = await self.attempts.read()
 
         so_far = replace(self.trial, observation=self._observation, waiting=replace(self._waiting, in_doubt=in_doubt))
@@ -114,7 +122,11 @@ class LateWork:
         return Unfinished(self._patience_ns(timeout_ns), self.attempts.lasting_changes())
 
     def _may_differ_by_leader(self) -> bool:
-        """Return whether a new leader may have done all work. A job that names it would look unfinished for ever."""
+        """Return whether the work may be complete, and only look different because another replica has done it.
+
+        A row may name the replica that wrote it. If the same replica led in all reference runs, a row with another name
+        would look unfinished however long we wait.
+        """
         if not self.knows_one_leader or self.trial.race or self.trial.is_follow_up:
             return False
         missing_work = self.harness.client.missing_since(self.attempts.since_ns, self.attempts.steps[0].work)
@@ -128,7 +140,7 @@ class LateWork:
             await self.attempts.retry(self.trial)
 
     def _patience_ns(self, timeout_ns: int) -> int:
-        """Return what is long enough, by the table above."""
+        """Return how long nothing must change before the wait ends, by the table at the top of this module."""
         if self._waiting.is_cut_short:
             return self.harness.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
         if self._reason.is_work_missing and self._expect.deadline:
@@ -160,7 +172,10 @@ class LateWork:
             yield from (f"chaosctl cannot see what is pending in {name}" for name in self._unreadable_services())
 
     def _leases_of_dead_leader(self) -> list[str]:
-        """Return the leases of a crashed leader without a successor. After its restart, it waits for them too."""
+        """Return the leases of a leader that has crashed, if no other replica has taken over.
+
+        Work may rest until these leases expire, because even the restarted leader has to wait for them.
+        """
         absence = self.trial.injection.absence
         fault = self.trial.fault
         has_leader_crashed = isinstance(fault, FailoverTrial) and fault.is_crash and not fault.standby

@@ -1,4 +1,4 @@
-"""Finds the lock that a request takes, if it expires, and the writes that rely on it.
+"""Finds out whether a request takes a lock that can expire, and which of its writes rely on that lock.
 
 Locks are written in many ways: SET with PX, SETNX and EXPIRE, a script, a row with a time. All look alike from outside:
 
@@ -8,7 +8,7 @@ Locks are written in many ways: SET with PX, SETNX and EXPIRE, a script, a row w
     api -> redis: DEL lock:*        and writes the first thing again
 
 If the traffic has that shape, one more reference run reads the data before each write in the middle. The key or row is
-a lock if it has a time then, and keeps no other request out in the end.
+a lock if it has an expiry or a timestamp at that moment, and has been released by the end of the request.
 """
 
 import time
@@ -31,7 +31,7 @@ MAX_READINGS = 8
 MAX_GUARDED_WRITES = 2
 
 MAX_LOCK_KEYS = 3
-"""A step that writes more keys or tables at once is the bookkeeping of a queue."""
+"""A transaction that writes more keys or tables than this is taken for the bookkeeping of a queue, and not a lock."""
 
 
 class _Write(NamedTuple):
@@ -39,7 +39,9 @@ class _Write(NamedTuple):
 
     message: UsualMessage
     around: set[str]
+    """The keys and tables that the program has committed before this write, and writes again with it or after it."""
     follows_read: bool
+    """Whether the program has read data or called another service since its previous write."""
 
 
 class _Reading(NamedTuple):
@@ -47,7 +49,9 @@ class _Reading(NamedTuple):
 
     changes: list[Change]
     times_s: dict[tuple[str, str], float]
+    """The timestamps and expiries that the request has written, by table and path."""
     at_s: float
+    """When this reading was made."""
     written_s: dict[str, float]
     """When each key or table was last written."""
 
@@ -95,7 +99,7 @@ def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
 
 
 def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
-    """Yield the writes that a program makes after it has committed something, and before it writes that again."""
+    """Yield each write that a program makes between two writes to the same key or table, which may be a lock."""
     calls = [each for each in messages if not (each.is_answer or each.is_delivery)]
     for program in dict.fromkeys(each.source for each in calls):
         yield from _enclosed_writes_of([each for each in calls if each.source == program], queues)
@@ -110,7 +114,8 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
             has_read |= bool(call.reads) or call.is_refusable
             continue
         around = committed & {name for later in calls[position:] for name in later.writes}
-        # A row may have both the lease and the data. A key is written again for its expiry, or on other servers.
+        # Skip a write to the Redis lock itself, which only sets its expiry or takes it on another server. A write in
+        # SQL is never skipped for this reason, because one row may have both the lease and the data.
         is_lock_itself = not call.is_sql and set(call.writes) == around
         if around and not (is_lock_itself or written[call.exchange]):
             yield _Write(call, around, has_read)
@@ -123,7 +128,10 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
 async def _read_before(
     writes: list[_Write], step: ScenarioStep, harness: Harness
 ) -> tuple[dict[int, _Reading], _Reading]:
-    """Send the request once. Return a reading for each write by its position, and one from the end."""
+    """Send the request once, and pause each of the `writes` to read the data just before it.
+
+    Returns those readings by the position in `writes`, and a last reading from after the request.
+    """
     client, watcher = harness.client, harness.watcher
     places = [(each.source, each.dest, each.label, each.nth) for each, _, _ in writes]
     readings: dict[int, _Reading] = {}
@@ -153,7 +161,15 @@ async def _read_before(
 
 
 def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | None:
-    """Return the lock with the latest time. A row that only says when it was taken has no known length."""
+    """Return the key or table among `names` that behaves like a lock, or None.
+
+    `held` is a reading from the middle of the request, and `end` from after it. A lock has a time in `held`, and is
+    released in `end`: its time is gone or over, or a cell such as its holder is empty again. If several names qualify,
+    the latest time wins.
+
+    A time in the future is the lock's expiry. A time in the past only says when the lock was taken, so its length is
+    unknown, and `lasts_s` is 0.
+    """
     for (table, path), time_s in sorted(held.times_s.items(), key=lambda item: -item[1]):
         name = next((each for each in sorted(names) if is_among(table, [each])), None)
         if name is None:
@@ -170,7 +186,9 @@ def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | N
             keeps_result = final_time_s >= time_s + FLEETING_S
             is_released = has_expired or keeps_result
         cleared = _filled_cells(table, held) - _filled_cells(table, end)
-        if not is_expiry:  # Any row may have the time of its last change.
+        # A time in the past is weak evidence, because any row may have the time of its last change. An amount that was
+        # reserved and freed again must not make such a row a lock.
+        if not is_expiry:
             cleared -= _reserved_amounts(table, held, end)
         if is_released or cleared:
             return KnownLock(name=name, lasts_s=lasts_s)
@@ -187,9 +205,10 @@ def _filled_cells(table: str, reading: _Reading) -> set[str]:
 
 
 def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
-    """Return the numbers that have risen from 0, as frozen money does. They name no holder, and keep nobody out.
+    """Return the paths of the numbers that have risen from 0, such as money that is frozen during a payment.
 
-    A 1 may be the flag of a lock, unless another number of that table falls by 1.
+    Such an amount may be set and cleared like a lock, but it keeps no other request out. A rise to exactly 1 could be a
+    lock's flag. It counts as an amount only if another number in the table falls by 1.
     """
     rows = [each for each in (*held.changes, *end.changes) if each.table == table]
     is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)
@@ -203,13 +222,17 @@ def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
 
 
 def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
-    """Yield the counters that were drawn before a guarded write, and that this write can be checked against.
+    """Yield the table and the path of each cell that may hold a fencing token of this lock.
 
-    Another program may do the write. So the data tells which tables it changes, and not the traffic.
+    A *fencing token* is a counter that rises whenever the lock is taken, so that a server can refuse the write of an
+    earlier holder. We look for a number that has risen by 1 before the guarded write. It must be in the lock, or in a
+    table that changes afterwards, or be copied into another table.
+
+    We find the guarded tables from the data and not from the traffic, because another program may do the write.
     """
     so_far = [(row.table, row.cells) for row in held.changes]
     guarded = [row.table for row in end.changes if (row.table, row.cells) not in so_far]
-    # A new row counts nothing, unless it is the lock itself.
+    # A 1 in a newly inserted row is not a counter that has risen, unless that row is the lock itself.
     rows = [
         row for row in held.changes if (row.store, row.verb) != ("table", "new") or is_among(row.table, [lock.name])
     ]

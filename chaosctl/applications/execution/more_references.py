@@ -43,23 +43,31 @@ from chaosctl.faults.schedule import Schedule
 SERIES_LENGTH = 5
 
 Order = tuple[Sequence[ScenarioStep], Race | None]
-"""One request, or two in a row for a race."""
+"""What one reference run sends: a single step and None, or two steps in a row and the race that they stand for."""
 
 
 class TrialCache(msgspec.Struct, frozen=True):
-    """What has cost an instance restarts or a long watch after a trial, and follows from the application's code.
+    """What an instance has learned after its trials, and shares with the other instances of a search.
 
-    Unlike a `WarmUpCache`, it also goes to the instance that repeats suspects. Each field says why that is safe.
+    These facts cost restarts or a long watch, and they hold everywhere because they follow from the application's code.
+    Unlike a `WarmUpCache`, they also go to the instance that repeats suspects. Each field says why it cannot make that
+    instance confirm a false finding.
     """
 
     process_names: frozenset[ProcessName] = frozenset()
-    """They only excuse a difference, so they cannot confirm a finding."""
-    no_ticks: frozenset[MessageKind] = frozenset()
-    """The commits that no timer sends. Another watch would have no better chance to see one, and a timer that it
-    missed would confirm a finding only by ticking during the repeated trial too.
+    """Where requests write a word that every restart changes, such as a process ID.
 
-    That a timer does send a commit is not passed on. The watch follows a fault, which may have left a job that fails
-    again and again, and that would excuse the same harm everywhere. Such a watch ends at the first tick anyway.
+    These names only excuse a difference, so they cannot confirm a finding.
+    """
+    no_ticks: frozenset[MessageKind] = frozenset()
+    """The commits that did not come again while the idle application was watched, so no timer seems to send them.
+
+    A watch on another instance would have no better chance to see a timer. If the watch has missed a timer, that timer
+    could confirm a finding only by firing during the repeated trial too.
+
+    We do not share the opposite result, that a timer does send a commit. The watch follows a fault, which may have left
+    a job that fails again and again. That job would look like a timer, and excuse the same harm on all instances.
+    Sharing would also save little, because a watch ends as soon as the commit comes.
     """
 
     def plus(self, other: "TrialCache") -> "TrialCache":
@@ -71,7 +79,8 @@ def serial_orders(steps: Sequence[ScenarioStep], race: Race | None) -> list[Orde
     if race == "together":
         earlier, later = sorted(steps, key=lambda step: step.number)
         return [([earlier, later], race), ([later, earlier], race)]
-    # An idempotent request must end like once, but only two in a row show which answers a race may get.
+    # A retried idempotent request must end as if it was sent once, so it needs no run of two requests. A race always
+    # needs such a run, which shows the answers that the two requests may get.
     if steps[0].is_idempotent and not race:
         return []
     return [([steps[0], steps[0]], race or "twice")]
@@ -79,7 +88,7 @@ def serial_orders(steps: Sequence[ScenarioStep], race: Race | None) -> list[Orde
 
 @dataclass
 class MoreReferences:
-    """Serves all trials of one instance."""
+    """Adds the reference runs for all trials of one instance."""
 
     harness: Harness
     background: Background
@@ -87,6 +96,7 @@ class MoreReferences:
     health: RecoveryCheck
     schedule: Schedule
     _taken_over: set[tuple[str, ScenarioStep]] = field(default_factory=set)
+    """Each program and step for which we have already tried a reference run with a new leader."""
 
     def cache(self) -> TrialCache:
         return TrialCache(frozenset(self.harness.reference.process_names()), frozenset(self.background.no_ticks))
@@ -164,7 +174,8 @@ class MoreReferences:
     ) -> ReferenceRun | None:
         """Send the trial's requests again without a fault. Return a run that shows lasting harm, if one does."""
         later_run = None
-        with suppress(Diverged):  # The probes of the next trial deal with that.
+        # If the scenario no longer gets to its request, the next trial notices that too, and probes the application.
+        with suppress(Diverged):
             for order, wanted in self._orders_to_repeat(trial, steps, advice):
                 if await self._add_usual_runs(order, wanted):
                     continue
@@ -177,16 +188,22 @@ class MoreReferences:
     def _orders_to_repeat(
         self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
     ) -> Iterator[tuple[Order, int]]:
-        """Yield what to send, and how many reference runs of it are wanted in all."""
+        """Yield what to send, and how many reference runs of it are wanted in all.
+
+        The choice depends on what differs in the trial. Each order is run at least once more, so a wanted number of 0
+        asks for exactly one new run.
+        """
         differs_in = advice.differs_in if isinstance(advice, SampleAgain) else None
-        if differs_in == "traits":  # They are learned only from single requests.
+        # Traits, such as which row a change has hit, are learned only from runs of single requests.
+        if differs_in == "traits":
             yield (steps[:1], None), SERIES_LENGTH
         elif differs_in and not trial.is_cut_short:
             if not trial.race:
                 yield (steps, None), SERIES_LENGTH
             if len(trial.answers) > 1:
                 for order in serial_orders(steps, trial.race):
-                    # A retry counter makes a question of dozens of trials, and the run above looks for lasting harm.
+                    # A mere question gets no further run of two requests once there are enough. One retry counter can
+                    # raise a question in dozens of trials, and the single run above already looks for lasting harm.
                     is_question = isinstance(advice, SampleAgain) and advice.is_question and not trial.race
                     if not is_question or self._run_count(order) < REFERENCE_RUN_COUNT:
                         yield order, REFERENCE_RUN_COUNT
@@ -202,7 +219,10 @@ class MoreReferences:
         return is_restart or (is_retried and not reference.has_failed(trial.requests[0], trial.answers[-1]))
 
     async def _add_usual_runs(self, order: Order, wanted: int) -> bool:
-        """Add at least one reference run, and up to the `wanted` number. Return False at the first that differs."""
+        """Add at least one reference run, and more until there are `wanted` runs. Return whether all were as usual.
+
+        We stop at the first run that differs from the earlier runs, and do not add it.
+        """
         for _ in range(max(1, wanted - self._run_count(order))):
             run = self._take_usual_probe(order) or await self._take(order)
             if not self._is_usual(run):
@@ -215,7 +235,11 @@ class MoreReferences:
         return len(self.harness.reference.runs_of([step.name for step in steps], race))
 
     def _take_usual_probe(self, order: Order) -> ReferenceRun | None:
-        """Return the trial's probe as a run, once. One that differs proves nothing so soon after the fault."""
+        """Return the probe that followed the trial as a reference run, which saves a request, or else None.
+
+        Each probe is used only once. A probe that differs is dropped, because it proves nothing so soon after the
+        fault.
+        """
         steps, _race = order
         probe = self.health.probe_run
         self.health.probe_run = None
@@ -225,13 +249,17 @@ class MoreReferences:
         return run if self._is_usual(run) and not run.lacks_effect else None
 
     def _is_usual(self, run: ReferenceRun) -> bool:
-        """Return whether the oracle would be done with a trial that has nothing but this run after it."""
+        """Return whether a run agrees with the reference runs so far.
+
+        The oracle judges only trials, so we pass the run as the `later_run` of an empty trial.
+        """
         reference = self.harness.reference
         injection = Injection(reference_run_count=len(reference.runs))
         trial = Trial(name="", fault=_NoFault(request=run.requests[0], run=run), injection=injection, later_run=run)
         return isinstance(next_step(trial, reference), NothingWrong)
 
     async def _begin_series(self, order: Order) -> None:
+        """Restart the programs and make a new series of runs, with a second restart if the first run still differs."""
         harness = self.harness
         steps, _race = order
         await self._observe_takeovers(steps)
@@ -245,7 +273,11 @@ class MoreReferences:
             harness.add(await self._take(order))
 
     async def _restart_again(self, first: ReferenceRun) -> None:
-        """Restart the programs after the first run of a series. All other requests use that too, as it takes long."""
+        """Restart the programs after the first run of a series, to see which values change with each restart.
+
+        A restart takes long, so we use it for all other requests that write data too. Each is sent before the restart
+        and, if that run is unusual, twice after it.
+        """
         harness, reference = self.harness, self.harness.reference
         differing: dict[ScenarioStep, ReferenceRun] = {}
         for step in harness.steps():
@@ -284,12 +316,15 @@ class MoreReferences:
             for step in own_jobs or jobs[:1]:
                 if (program, step) not in self._taken_over:
                     self._taken_over.add((program, step))
-                    self.health.last_fault = None  # The replicas that met it are restarted.
+                    self.health.last_fault = None  # The takeover restarts the replicas that met the fault.
                     with suppress(Diverged):
                         await self._observe_takeover(program, step)
 
     async def _observe_takeover(self, program: str, step: ScenarioStep) -> None:
-        """Restart the idle replicas. The one that led in the warm-up stays down until another has done the work."""
+        """Make a reference run in which another replica does the work than in the warm-up.
+
+        All replicas are killed while they are idle. The leader of the warm-up stays down until the work is done.
+        """
         harness, client = self.harness, self.harness.client
         first = self.replicas.first_active[program]
         nodes = client.system.replicas()[program]

@@ -1,13 +1,17 @@
-"""Makes a later request of a scenario, so that it can be sent before an earlier one is answered.
+"""Predicts a later request of a scenario, so that a race can send it before an earlier request is answered.
 
-It is the request of another iteration, with this iteration's values put in. `learn` finds their places in a few whole
-iterations:
+We take the request of another iteration of the scenario, and put in the values of the current iteration. `learn` finds
+the *places* for those values by comparing a few complete iterations:
 
-    POST /orders/17/notes   {"by": "Ann Lee"}       After "orders/" comes the "id" in the answer to step 0.
-    POST /orders/18/notes   {"by": "Dr. Bo Chan"}   The name is in no earlier message, so the test draws it freely.
+    POST /orders/17/notes   {"by": "Ann Lee"}
+    POST /orders/18/notes   {"by": "Dr. Bo Chan"}
 
-Only the test knows the form of what it draws, such as a valid IBAN or a time before another. So a new iteration, the
-*donor*, runs up to that request, which the application never gets. Hexadecimal digits and UUIDs need no donor.
+Here, "orders/" is always followed by the "id" from the answer to step 0, so that is a place, and the "id" is its
+*source*. The name is in no earlier message, so it is a *free* value, which the scenario makes up.
+
+Only the scenario knows what form a free value must have, such as that of a valid IBAN. So a new iteration, the *donor*,
+runs up to the later request and supplies the free values. The donor's own request never reaches the application. UUIDs
+and random hexadecimal digits, called *tokens*, need no donor, because we can draw them ourselves.
 
 If a value comes from an answer that has not come yet, the two requests cannot overlap for a real client either.
 """
@@ -43,7 +47,10 @@ LOGIN_MARK = "\0"
 CONTEXT_CHARS = 24
 MAX_PLACES = 1000
 FIRST_MARK = 0xD800
-"""Each place is marked by a high surrogate, which no decoded text has."""
+"""In a template, place number n is marked by the character `FIRST_MARK + n`.
+
+These characters are high surrogates, which no decoded text contains.
+"""
 
 _DELIMITED_WORD = re.compile(r"[^\s/?&=;,\"']+")
 _ALPHANUMERIC_WORD = re.compile(r"[A-Za-z0-9]+")
@@ -57,6 +64,7 @@ _FIELDS_IN_TEXT = (
     re.compile(r'\b(href|action|filename)="([^"]{1,300})"'),
     re.compile(r'; name="([^"]{1,100})"\r\n\r\n(.{0,2000}?)\r\n--', re.DOTALL),
 )
+"""Patterns for the name and the value of a field in HTML or in a multipart body."""
 _ENCODINGS: tuple[Callable[[str], str], ...] = (
     str,
     lambda text: json.dumps(text)[1:-1],
@@ -65,9 +73,10 @@ _ENCODINGS: tuple[Callable[[str], str], ...] = (
     lambda text: quote(text, safe="", errors="replace"),
     unquote,
 )
+"""The forms in which a value may reappear in a request: as it is, escaped for JSON or a URL, or unescaped."""
 
 _Column = list[str]
-"""One text for each iteration."""
+"""The same field or request as it was in each iteration, such as ["17", "18"]."""
 
 
 class Transcript(NamedTuple):
@@ -76,7 +85,7 @@ class Transcript(NamedTuple):
     id: str
     exchanges: Mapping[int, tuple[RelayedRequest, Response | None]]
     addresses: Mapping[str, str] = {}
-    """Where it reaches each program. Its requests have that in their Host header."""
+    """The address at which this iteration reaches each program, which appears in the Host header of its requests."""
 
     def request(self, step: int) -> RelayedRequest:
         request, _response = self.exchanges[step]
@@ -110,11 +119,12 @@ class _Place(NamedTuple):
 
 
 class Template(NamedTuple):
-    """How to make the request of step `later`. `texts` are those of the whole iterations, with a mark in each place."""
+    """How to make the request of step `later`."""
 
     later: int
     places: list[_Place]
     texts: _Column
+    """That request as each complete iteration sent it, with a mark instead of the value in each place."""
 
     @property
     def needs_donor(self) -> bool:
@@ -122,7 +132,10 @@ class Template(NamedTuple):
 
 
 def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
-    """Return how to make the request of step `later` once that of `step` has arrived. Raises Unpredictable."""
+    """Return how to predict the request of step `later` while `step` is still unanswered. Raises Unpredictable.
+
+    We mark each place whose source is known by then, and make sure that all values which still vary are free.
+    """
     texts = [_as_text(transcript.request(later)) for transcript in transcripts]
     if max(map(len, texts)) > MAX_CHARS:
         raise Unpredictable(f"{{}} is longer than {MAX_CHARS // 1000} kB", later)
@@ -153,8 +166,12 @@ def predict(template: Template, transcript: Transcript, donor: Transcript | None
 
 
 def _varying(tables: list[dict[_Source, str]]) -> dict[_Source, _Column]:
-    """Return all that differs between the iterations, the longest first."""
-    # Of equal values, the latest comes first, because two counters may run side by side for a while.
+    """Return the sources whose values differ between the iterations, the longest value first.
+
+    `tables` has the values of each iteration by their source.
+    """
+    # Two sources may have equal values, because two counters can run side by side for a while. We then prefer the later
+    # source.
     columns = {source: [table.get(source, "") for table in tables] for source in reversed(tables[0])}
     varying = [source for source, values in columns.items() if all(values) and len(set(values)) > 1]
     first_iteration = tables[0]
@@ -163,8 +180,8 @@ def _varying(tables: list[dict[_Source, str]]) -> dict[_Source, _Column]:
 
 
 def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | None:
-    """Return a place at which each text has its value."""
-    # Two clocks often agree on the second.
+    """Return a place at which the request of every iteration has that iteration's value of `source`, or None."""
+    # A match may be chance if a value repeats, or is a time in whole seconds, on which two clocks often agree.
     is_certain = _are_distinct(values) and not all(map(_has_whole_seconds, values))
     for encode in _ENCODINGS:
         encoded = list(map(encode, values))
@@ -180,7 +197,11 @@ def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | No
 
 
 def _contexts(value: str, text: str) -> Iterator[str]:
-    """Yield what comes before a value: a name with its signs, or more than that, or only the signs."""
+    """Yield the texts before a short value by which its place might be recognized, in the order in which to try them.
+
+    For 17 in "POST /orders/17", these are the last name with its punctuation ("orders/"), a longer stretch of text
+    ("POST /orders/"), and the punctuation alone ("/").
+    """
     found = islice(re.finditer(rf"(?<!\d){re.escape(value)}(?![A-Za-z0-9])", text), MAX_PLACES)
     befores = [text[max(0, each.start() - CONTEXT_CHARS) : each.start()] for each in found]
     for ending in (r"[A-Za-z_]+\W*\Z", r"(?s).+", r"[\W_]+\Z"):
@@ -205,12 +226,14 @@ def _has_whole_seconds(value: str) -> bool:
     return time is not None and not any(time.groups())
 
 
-# What is left. If it were not free, the request would act on the data of the donor, and race with nothing.
+# The values that still vary once all places are marked. They must be free, because they will come from the donor. If
+# one were the ID of the donor's order, the request would act on the donor's data, and race with nothing.
 
 
 def _require_free(texts: _Column, sources: dict[_Source, _Column], transcripts: Sequence[Transcript]) -> None:
     """Raise Unpredictable if the texts still have a value of a message that comes between the two requests."""
-    looked_up = []  # A test may draw a name, and first ask whether it is taken.
+    # A value that a GET request sends first is still free: a test may draw a name, and ask whether it is taken.
+    looked_up = []
     for source, values in sorted(sources.items()):
         place = _find_place(source, values, texts)
         if not (place and place.is_certain) or values in looked_up:
@@ -223,7 +246,11 @@ def _require_free(texts: _Column, sources: dict[_Source, _Column], transcripts: 
 
 
 def _require_unanswered(texts: _Column, transcripts: Sequence[Transcript], step: int, later: int) -> None:
-    """Raise Unpredictable if the texts have a token or a rising number that is anywhere in an answer."""
+    """Raise Unpredictable if the texts still have something like an ID that came from an earlier answer.
+
+    `_require_free` finds only values that are in the same field each time. This function searches the whole answers for
+    long words with digits, and for numbers that rise from one iteration to the next.
+    """
     words = list(map(_words_with_digits, texts))
     constant = set(words[0]).intersection(*words)
     left = [[word for word in each if word not in constant] for each in words]
@@ -273,7 +300,10 @@ def _donated(template: Template, donor: Transcript) -> str:
 
 
 def _with_new_tokens(texts: _Column) -> str:
-    @cache  # The boundary of a multipart body comes several times.
+    """Return the first iteration's request, with a new random value for each token that varies between iterations."""
+
+    # A token that occurs several times, such as the boundary of a multipart body, must get the same new value.
+    @cache
     def draw(token: str) -> str:
         if any(token in text for text in texts[1:]):
             return token
@@ -317,7 +347,7 @@ def _encoded_login(header: str) -> str:
 
 
 def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
-    """Return the fields of the messages before the request of a step, and each word of them."""
+    """Return each field of the requests and answers before step `later`, and also each single word of those fields."""
     fields = {_Source(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
     fields |= {_Source(0, is_answer=False, name=f"{name} address"): at for name, at in transcript.addresses.items()}
     for number, (_request, response) in transcript.exchanges.items():

@@ -1,7 +1,7 @@
 """Sends the probes with which `recovery.py` tests that the application works again.
 
 A probe is an iteration of the scenario up to some step, with no fault. It passes if each step gets its usual answer and
-causes its usual work. Each replica gets one, because only the replica that met the fault may be stuck.
+causes its usual work. Each replica gets a probe, because only the replica that met the fault may be stuck.
 
 Starting the scenario is often the slowest part of a trial. So if the first probe sends the trial's own request, its
 changes are read too, and `more_references.py` needs no further iteration to look for lasting harm.
@@ -23,7 +23,8 @@ from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 
 def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
     """Return whether a trial may have left a program stuck, and has not shown the opposite."""
-    if trial.is_failover and not trial.race:  # Its follow-up is a probe.
+    # After a failover, the driver sends one more request anyway, and that follow-up serves as a probe.
+    if trial.is_failover and not trial.race:
         return looks_wrong
     if not trial.has_broken_something:
         return any(answer.is_error for answer in trial.answers)
@@ -38,7 +39,10 @@ class Probes:
 
     def __init__(self, harness: Harness, trial: Trial | None, say: Callable[[str], None]) -> None:
         self.run: ObservedRun | None = None
-        """What the trial's request has changed as a probe, if that was read, and all probes passed at once."""
+        """The probe of the trial's own request, with its changes, for use as a reference run.
+
+        It is None if the changes were not read, or if the first round of probes failed.
+        """
         self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
         self._trial = trial
         self._harness = harness
@@ -50,7 +54,10 @@ class Probes:
         self._last_steps = list(last_by_scenario.values())
 
     async def find_outage(self, recovery: Recovery, *, is_hasty: bool) -> Outage | None:
-        """Wait until the application works again. If it does not, restart it, and return what had failed."""
+        """Wait until the application works again. If it does not, restart it, and return what had failed.
+
+        With `is_hasty`, an earlier trial has already waited in vain, so this wait is short and proves no outage.
+        """
         recovery.has_timed_out = is_hasty
         timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.find_outage(self._wait, timeout_ns)
@@ -73,7 +80,9 @@ class Probes:
         self._say("waiting for the application to recover")
         while unserved and self._clock.now_ns() < deadline_ns:
             await self._clock.sleep(BACKOFF_NS)
-            if not unserved[0].is_required:  # Each round adds work for workers that are already behind.
+            # If the application may be healthy and only slow, give the next round twice the time, because each round
+            # adds work for workers that are already behind.
+            if not unserved[0].is_required:
                 work_timeout_ns = max(BACKOFF_NS, min(2 * work_timeout_ns, deadline_ns - self._clock.now_ns()))
             unserved = await self._send_round(work_timeout_ns)
         if not unserved:
@@ -81,7 +90,7 @@ class Probes:
         return unserved
 
     async def let_backlog_drain(self) -> None:
-        """Wait for the work of earlier probes while it shrinks. It would count as a change of the next trial."""
+        """Wait while the backlog shrinks, because work left by probes would count as a change of the next trial."""
         backlog = self._harness.backlog
         least = math.inf
 
@@ -95,7 +104,10 @@ class Probes:
         await backlog.reset()
 
     async def _let_burst_drain(self) -> None:
-        """Wait while the jobs of a burst keep ending. A probe passes earlier: it takes their work for its own."""
+        """Wait for the jobs that the many requests of a burst have left, as long as such jobs keep ending.
+
+        A passed probe does not show that they are done, because the probe mistakes their work for its own.
+        """
         if not (self._trial and self._trial.fault.is_burst):
             return
         work = []
@@ -142,7 +154,7 @@ def _steps_to_probe(harness: Harness, trial: Trial | None) -> list[ScenarioStep]
     """Return the steps that the probes must reach, with those of each scenario in their order.
 
     A scenario is probed up to the trial's request, and further until each program that was hit has done visible work.
-    A crash of a server concerns them all.
+    A crash of a server may affect any program, so then all steps that write are probed.
     """
     writing_steps = [step for step in harness.steps() if step.commits or not step.is_safe]
     if trial is None or trial.not_injected_reason or _crashes_server(trial, harness.reference):
@@ -170,7 +182,8 @@ def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong
     if trial.race or len(trial.answers) < 2 or any(api.replicas > 1 for api in apis):
         return False
     last = trial.answers[-1]
-    # With several programs, only the finished work shows that.
+    # With one API, its answer shows that it works. With several APIs, only finished work shows that the retry has
+    # passed through all of them.
     is_whole = len(apis) == 1 or not (last.is_refusal or looks_wrong)
     return is_whole and not reference.has_failed(trial.requests[0], last)
 

@@ -20,7 +20,7 @@ from chaosctl.services.traffic.labels import asked_label
 
 @dataclass
 class Replicas:
-    """`polls` are the calls that each node repeats while it is healthy."""
+    """Learns the roles of replicas from their traffic. `polls` has the calls that each healthy node repeats."""
 
     harness: Harness
     polls: Mapping[str, set[MessageKind]]
@@ -29,7 +29,7 @@ class Replicas:
         self.first_active: dict[str, str] = {}
         """By program: the replica that did all its work in the background during the warm-up, if one did."""
         self.active_polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
-        """By program: the polls that only this replica sent."""
+        """By program: the polls that only its active replica sent."""
         self._standby_polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
         self._lease_calls: defaultdict[str, set[MessageKind]] = defaultdict(set)
 
@@ -98,7 +98,10 @@ class Replicas:
         reference.warm_up.services[name].leases = sorted(leases)
 
     def learn_election(self, name: str, reference_run: ReferenceRun) -> None:
-        """Count to the lease what only a run with a takeover has changed, such as the highest fencing token."""
+        """Add to a program's leases the tables and keys that this run with a takeover changed, and no request changes.
+
+        An example is a table that stores the highest fencing token.
+        """
         reference = self.harness.reference
         data = reference.scope(request.name for request in reference.warm_up.requests).tables
         changes = reference.scope(reference_run.requests).own(reference_run.changes)
@@ -120,7 +123,10 @@ class Replicas:
         return writing_lease or self._standby_polls[name] or polls
 
     async def active_first(self, name: str) -> list[str]:
-        """Return the replicas of a program, a standby last. Their polls tell them apart, if anything does."""
+        """Return the replicas of a program, with the currently active replica first and the standbys last.
+
+        We tell the roles apart by their polls. If all replicas poll alike, they keep their usual order.
+        """
         client = self.harness.client
         nodes = client.system.replicas()[name]
         since_ns = client.clock.now_ns()
@@ -134,7 +140,10 @@ class Replicas:
         return sorted(nodes, key=lambda node: node not in active)
 
     async def fault_to_inject(self, fault: TrialTable) -> Fault:
-        """Return the fault to inject, which hits only the active replica. With `when`, its message chooses one."""
+        """Return the fault for a trial, aimed at the active replica if the trial names a program with replicas.
+
+        A fault with `when` needs no aiming, because it hits the replica that sends or receives its message.
+        """
         injected = fault.injected()
         match fault:
             case CrashTrial(when=None, target=program) if program in self._programs:
@@ -162,25 +171,30 @@ class Replicas:
         return not is_any_silent()
 
     def _may_be_hit(self, node: str, trial: Trial) -> bool:
+        """Return whether a trial's fault may have silenced this replica, so that it has to show that it works."""
         client = self.harness.client
         fault = trial.fault
         service = client.service_of(node)
         if trial.injection.absence and fault.is_reset:
             return node == trial.injection.absence.node
-        if target := fault.failed_service:  # Its own replicas are new, or were not hit.
+        # If a service has failed, check its callers. Its own replicas were either restarted or not hit.
+        if target := fault.failed_service:
             return (service, target) in client.links
-        if not trial.has_broken_something:  # A look at the polls is cheap anyway.
+        # A message that was only late should silence nobody. We still check a replica that polls for its jobs, because
+        # a look at its polls is cheap.
+        if not trial.has_broken_something:
             return self._polls_for_jobs(service, self.polls.get(node, set()))
         hit = (message for message in client.messages_since(0) if message.faults)
         return fault.trigger is None or any(node in (message.source, message.dest) for message in hit)
 
     def _has_worked(self, node: str, since_ns: int) -> bool:
-        """Return whether a node has sent all its polls. If it gets its jobs in another way, it must have done one."""
+        """Return whether a node has sent all its polls, and has also done a job if it does not poll for its jobs."""
         client = self.harness.client
         service = client.service_of(node)
         polls = self.polls.get(node, set())
         sent = {client.kind_of(each) for each in client.messages_since(since_ns) if each.source == node}
-        if self.harness.reference.warm_up.services[service].has_standby:  # It may have the other role by now.
+        # A leader may have become a standby by now, or the reverse, so the polls of either role will do.
+        if self.harness.reference.warm_up.services[service].has_standby:
             return any(self.polls.get(each, set()) <= sent for each in self._programs[service])
         jobs = {kind for kind in self._background_work() if kind.source == service}
         if not polls <= sent:
@@ -189,6 +203,7 @@ class Replicas:
         return not jobs or has_done_job or self._polls_for_jobs(service, polls)
 
     def _polls_for_jobs(self, service: str, polls: set[MessageKind]) -> bool:
+        """Return whether a service gets all its jobs as answers to these polls."""
         messages = self.harness.reference.warm_up.all_messages()
         deliveries = [each for each in messages if each.is_delivery and each.dest == service]
         return bool(polls) and all((service, each.source, asked_label(each.label)) in polls for each in deliveries)

@@ -1,9 +1,11 @@
 """Lets the scenario go on after the request under test, so that the user's own assertions count.
 
-They count whatever the rows look like. After a retry, the scenario gets the last answer, as a real client would.
+The assertions count whatever the rows look like. After a retry, the scenario gets the last answer, as a real client
+would.
 
 A scenario may also fail because chaosctl has sent a request twice, or kept an answer for long. That is no bug of the
-application, so a failure counts only if the scenario passes the same treatment without the fault.
+application. What a trial does to the scenario apart from the fault is its *treatment*, and a failure counts only if the
+scenario passes the same treatment without the fault.
 """
 
 from collections.abc import Sequence
@@ -21,7 +23,7 @@ from chaosctl.services.requests.relay import Reply
 
 @dataclass
 class ScenarioCheck:
-    """Serves all trials of one instance."""
+    """Finishes the scenario after each trial of one instance, and remembers which treatments it passes."""
 
     harness: Harness
     _passes: dict[tuple[object, ...], bool] = field(default_factory=dict)
@@ -46,7 +48,11 @@ class ScenarioCheck:
     async def confirm(
         self, result: ScenarioResult, trial: Trial, steps: list[ScenarioStep], held_ns: int
     ) -> ScenarioResult:
-        """Return the result without a failure that needs no fault. The trial kept the answer for `held_ns`."""
+        """Return the result, but drop its failure if the scenario also fails without the fault.
+
+        We try two things without the fault: the same requests, and an answer that is kept back for `held_ns`, as it was
+        in the trial.
+        """
         if result.failure_output is None:
             return result
         if not await self._passes_without_fault(steps, trial):
@@ -73,7 +79,7 @@ class ScenarioCheck:
         return self.harness.reference.has_failed(trial.requests[0], trial.answers[-1])
 
     async def _passes_without_fault(self, steps: list[ScenarioStep], trial: Trial) -> bool:
-        """Return whether the scenario passes with the same requests and no fault. It may not expect a second one."""
+        """Return whether the scenario passes if the trial's retry or second request is sent without any fault."""
         if _treatment(trial) not in self._passes:
             passes = self._passes_if_repeated if trial.is_retried else self._passes_in_each_order
             with suppress(Diverged):  # The application does not work at the moment, so a later trial tries again.
@@ -81,7 +87,11 @@ class ScenarioCheck:
         return self._passes.get(_treatment(trial), False)
 
     async def _passes_if_repeated(self, steps: list[ScenarioStep], trial: Trial) -> bool:
-        """Send the request twice, and give the scenario the answer that is like the trial's, if either is."""
+        """Return whether the scenario passes if its request is sent twice without a fault.
+
+        The scenario gets the second answer if the trial's retry got an answer like it, and otherwise the first answer.
+        If the trial's answer is like neither, there is nothing to compare with, and the result is False.
+        """
         await self.harness.require(steps * 2, "twice")
         runs = self.harness.reference.runs_of(trial.requests * 2, "twice")
         is_like_repeat = is_like(trial.answers[-1], [run.answers[1] for run in runs])
@@ -90,10 +100,15 @@ class ScenarioCheck:
         return await self.harness.passes_scenario(steps * 2, "twice", is_overtaken=is_like_repeat)
 
     async def _passes_in_each_order(self, steps: list[ScenarioStep], trial: Trial) -> bool:
-        """Try the orders that fit the answers, because the scenario may not expect its own request to come second."""
+        """Return whether the scenario passes in each serial order of the requests that fits the trial's answers.
+
+        A race may rightly end like either order, but the scenario may not expect its own request to come second.
+        """
+        # The orders to try: False sends the steps as they are listed, and True sends the second step first.
         is_overtaken = [False]
         if trial.race == "together" and any(step.is_safe for step in steps):
-            # The scenario gets no answer from the other order: see `Playback.finish`.
+            # If one request is a read, only the scenario's own order matters, because `Playback.finish` sends a read
+            # again that was sent too early.
             is_overtaken = [steps[0].number > steps[1].number]
         elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
             is_overtaken.append(True)
@@ -104,7 +119,7 @@ def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redact
     """Return whether an answer names an intermediate status, where the answers of all `runs` name the final one.
 
     "confirming" in place of "paid" says the same as 202 in place of 201: a recovery job will finish the work. A test
-    of the usual case cannot expect either, so only the rows show whether that promise is kept.
+    of the usual case cannot expect either, so only the rows show whether the work does get finished.
     """
     rows = [row for run in runs for row in run.changes]
     for row in rows:

@@ -1,12 +1,16 @@
-"""Watches for a timer that takes a held request for a dead one: the check-back of a broker, or a sweeper.
+"""Watches for a timer of the application that mistakes a held request for a dead request.
+
+There are two kinds of such timers. A *sweeper* is a periodic job that finishes or cancels rows which have been
+unfinished for too long. In a *check-back*, a broker that was told of a coming transaction asks what has become of it:
 
     bank -> broker: POST /half
     bank -> db: UPDATE accounts         is held
     broker -> bank: POST /check         the timer, which a run without faults never shows
     broker -> db: UPDATE messages
 
-Nothing outside a program proves that it has no timer. So a hold gets the whole `recovery_timeout` only if one is in
-sight, and otherwise a part of it. The report names each hold that ended before its timer.
+Nothing outside a program proves that it has no timer. So a hold gets the whole `recovery_timeout` only if a timer is
+*in sight*: a poll looks like a sweeper, or a callee could call back. Otherwise the hold gets only a part of that time.
+The report names each hold that ended before its timer.
 """
 
 import re
@@ -46,7 +50,10 @@ def may_sweep(message: LabelledMessage, tables: set[str]) -> bool:
 
 
 class TimerWatch:
-    """Watches while a local transaction or the answer to a claim is `held`, in a request sent at `since_ns`."""
+    """Watches for timers during one hold, in a request that was sent at `since_ns`.
+
+    `held` is a statement of a transaction, or the answer which confirms that a program has claimed a job.
+    """
 
     def __init__(self, held: LabelledMessage, request: KnownRequest, harness: Harness, since_ns: int) -> None:
         self._held = held
@@ -64,7 +71,7 @@ class TimerWatch:
         self._locked: set[str] = set()
         """The tables and keys that the held transaction has written, and not yet committed."""
         self._written: set[str] = set()
-        """Those that were written outside that transaction, where a timer can see them."""
+        """The tables and keys that were written outside that transaction, where a timer can see them."""
         self._calls: list[LabelledMessage] = []
         """The lasting changes for which the held node has asked outside that transaction."""
         open_transaction = None if held.is_answer else (held.connection, held.exchange)
@@ -77,13 +84,17 @@ class TimerWatch:
                 self._locked.update(message.writes)
 
     async def outlast(self, known_causes: set[str]) -> str:
-        """Wait until a timer has acted, and return "". Otherwise, return what was waited for in vain.
+        """Wait until a timer has acted, and return "". If no timer comes, return a clause that says so for the report.
 
-        A search waits in vain only once for the timers of one program and the same tables.
+        A timer shows as a check-back, as a change in the request's rows, or as a sweeper that waits for the held
+        transaction's locks. After a check-back or a change, we wait a little for further rounds of the timer.
+
+        A wait in vain is noted in `known_causes`, so that later holds of the same program and tables are short.
         """
         clock, held = self._clock, self._held
         cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
-        # At a COMMIT, a careful check-back waits for the transaction's locks, and further rounds would do the same.
+        # If a COMMIT is held, the transaction has its locks, and a careful check-back waits for them. Further rounds
+        # would only wait too, so we allow less time for them.
         has_locks = held.commits and not (held.writes or held.is_answer)
         rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
         first_ns = last_ns = 0  # When a timer was first and last seen to act.
@@ -124,9 +135,10 @@ class TimerWatch:
         return sorted(texts)
 
     def _is_taken_over(self) -> bool:
-        """Return whether another thread has done the whole job. A longer hold might end in the first one's timeout.
+        """Return whether another thread of the held program has done the whole job.
 
-        All commits of the program must have come again, also those before the hold. A check-back repeats none of those.
+        The hold should then end, or the held thread might time out. We require that all commits of the program have
+        come again, including the commits from before the hold, which a mere check-back would not repeat.
         """
         confirmations = (each for each in self._request.messages if each.is_answer and each.commits)
         work = [MessageKind(each.source, each.dest, each.label) for each in confirmations if each.dest == self._program]

@@ -54,7 +54,9 @@ class TrialRunner:
     is_search: bool
 
     async def run(self, planned: Trial, known_causes: set[str], after: Absence | None = None) -> Trial:
-        """Run a trial that has no phase yet, or its follow-up `after` a replica was away.
+        """Run a planned trial, and return it with the records of its phases.
+
+        With `after`, run the follow-up of a failover instead. `after` then says which replica was away.
 
         `known_causes` are what earlier trials have waited for in vain. This trial adds its own.
         """
@@ -80,7 +82,7 @@ class TrialRunner:
     async def _run_phases(
         self, planned: Trial, steps: list[ScenarioStep], known_causes: set[str], after: Absence | None
     ) -> Trial:
-        """Raises Diverged if the scenario does not get as far as its request."""
+        """Run all phases in order. Raises Diverged if the scenario does not get as far as the trial's request."""
         harness, clock = self.harness, self.harness.client.clock
         async with harness.iterations_at(steps, planned.race) as iterations:
             with harness.watcher.stages.watching(self._servers_to_read_at_commits(planned)):
@@ -93,7 +95,9 @@ class TrialRunner:
 
                 held_ns = clock.now_ns() - since_ns
                 scenario = ScenarioResult()
-                if not advice.is_undone:  # The scenario expects the work to be done.
+                # If the application has undone the work, the scenario does not go on, because it expects the work to be
+                # done.
+                if not advice.is_undone:
                     scenario = await self.scenario.finish(observed, iterations, attempts.replies)
 
         looks_wrong = isinstance(advice, SampleAgain) or scenario.failure_output is not None
@@ -132,7 +136,10 @@ class TrialRunner:
         return replace(injected, first_attempt=await attempts.retry_after_error(injected))
 
     async def reset_for_stacks(self, planned: Trial) -> Trial:
-        """Make a program log where it sends a message. Nothing waits for late work, so no judged trial may follow."""
+        """Reset a connection at a message, so that the program logs a stack trace of where it sends that message.
+
+        We do not wait for late work here. No judged trial may follow, because that work would count among its changes.
+        """
         harness = self.harness
         trial = planned
         with suppress(Diverged, _Impossible):
@@ -164,12 +171,17 @@ class TrialRunner:
                 answer = run.answers[1]
                 if answer.status != second.status and (answer.is_refusal or answer.is_error):
                     raise _Impossible(f"sent ahead of its time, {second.name} gets {answer.status}")
-        # Some clients give up only at their first reconnection, as in celery#8030. So an outage meets new programs.
+        # Restart the programs before a long outage. Some client libraries give up only at their first reconnection, as
+        # in celery#8030, so a program that has reconnected in an earlier trial would hide the bug.
         if isinstance(trial.fault, CrashTrial) and trial.fault.restart_after.high >= OUTAGE_S and self.is_search:
             await self.health.renew_programs()
 
     def _servers_to_read_at_commits(self, trial: Trial) -> list[str]:
-        """Return the servers that show the steps of an abort. None in a race, whose order a pause would change."""
+        """Return the servers to read between the commits of a trial, to see the steps of an abort (`stages.py`).
+
+        That is useful only if the request has several transactions. A race gets no such readings, because each reading
+        pauses a commit, which would change the order of the race.
+        """
         request = self.harness.reference.warm_up.request(trial.requests[0])
         transactions = {message.exchange for message in request.messages if message.commits}
         if trial.race or trial.fault.is_burst or len(transactions) < 2:
@@ -178,7 +190,7 @@ class TrialRunner:
         redises = queries.services_that_answer("redis")
         return [server for server in queries.services_that_answer("tables") if server not in redises]
 
-    # After it.
+    # After the fault.
 
     def _allow_late_changes(self) -> None:
         """Let the requests of this trial and of its probes change their rows during later trials."""

@@ -1,11 +1,14 @@
 """Finds the stores that requests use, and whose changes no trial can see.
 
-    a service       gets commits, is no server that we read, and passes nothing on. MongoDB is one, and PgBouncer is not
-    a link          to a server or a stub is encrypted, or has a protocol that we do not know
-    a table         has rows that our login may not see
-    a SQLite file   is written during the request
+A lost write in such a store would go unnoticed, so the verdict has to know of it. There are four kinds:
 
-A store does not count if a declared effect is read from it.
+- A service that gets commits, that we cannot read, and that passes nothing on. MongoDB is such a service. PgBouncer
+  is not, because it passes its data on to a server that we read.
+- A server or a stub whose traffic is encrypted, or has a protocol that we do not know.
+- A table with rows that our login may not see.
+- A SQLite file that is written during the request.
+
+A store does not count if a query of `[expect.effects]` reads from it, because trials then see that effect.
 """
 
 import time
@@ -27,11 +30,14 @@ from chaosctl.services.servers.system import load_system
 from chaosctl.services.traffic.labels import UNREAD_REQUEST
 
 Files = dict[str, list[str]]
-"""Paths by service."""
+"""The paths of SQLite files, by the service that writes them."""
 
 
 class UnreadStores:
-    """Create it before the first reference run, and call `record` when the rest of the warm-up is known."""
+    """Finds the unread stores of each request during a warm-up.
+
+    Create it before the first reference run, and call `record` when the rest of the warm-up is known.
+    """
 
     def __init__(self, harness: Harness, warm_up: WarmUp) -> None:
         self._harness = harness
@@ -43,6 +49,7 @@ class UnreadStores:
         self._since_ns = harness.client.clock.now_ns()
 
     async def record(self, runs: Mapping[ScenarioStep, Sequence[ObservedRun]]) -> None:
+        """Fill in `unread_stores` of each request in the warm-up, given the reference runs of each step."""
         warm_up = self._warm_up
         programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
         files = await self._written_files(self._since_s, {name: [] for name in programs})
@@ -69,7 +76,9 @@ class UnreadStores:
     # Services and tables.
 
     def _unread_services(self, reference_runs: list[list[LabelledMessage]]) -> Iterator[tuple[str, str]]:
-        # Unread traffic has one label, so a write may look like a heartbeat. It counts if every reference run has it.
+        """Yield the name of each unread service to which these runs commit, with the reason why it is unread."""
+        # Background messages normally do not count. But all traffic that we cannot read has the same label, so a write
+        # may look like a heartbeat. A background commit therefore counts if every reference run has it.
         commits = set.intersection(*map(self._commits, reference_runs))
         for messages in reference_runs:
             commits |= self._commits(self._client.without_background(messages))
@@ -84,6 +93,7 @@ class UnreadStores:
         return {kind for kind in kinds if role_of(kind.source) in ("api", "worker") and kind.source != kind.dest}
 
     def _why_unread(self, call: MessageKind, commits: set[MessageKind]) -> str:
+        """Return a clause that says why the receiver of a call is an unread store, or "" if it is not."""
         table = self._services[call.dest]
         if table.stub or self._warm_up.services[call.dest].is_readable:
             return self._why_link_is_unread(call.dest) if call.label == UNREAD_REQUEST else ""
@@ -109,7 +119,10 @@ class UnreadStores:
     # SQLite.
 
     async def _written_files(self, since_s: float, among: Files) -> Files:
-        """Return the files of these services that were written since then. An empty list stands for all."""
+        """Return the SQLite files in `among` that were written since `since_s`.
+
+        If `among` has an empty list for a service, all files of that service are considered.
+        """
         files: Files = {}
 
         async def ask(service: str) -> None:
@@ -125,7 +138,10 @@ class UnreadStores:
         return files
 
     async def _files_by_step(self, files: Files) -> defaultdict[ScenarioStep, set[str]]:
-        """Run the scenarios once more, if there are such files. A step that is not reached may write to all."""
+        """Return the names of the `files` that each step writes, which takes one more run of the scenarios.
+
+        If that run does not reach a step, we assume that the step writes all the files.
+        """
         names: defaultdict[ScenarioStep, set[str]] = defaultdict(lambda: _names(files))
         if not files:
             return names
@@ -144,13 +160,18 @@ class UnreadStores:
     # Effects.
 
     async def _sources_of_effects(self, files: Files) -> set[str]:
-        """Return the stores from which effects are read: whom each query calls, or else the service that it asks."""
+        """Return the stores from which the declared effects are read.
+
+        We run each effect's query, and watch which services the queried service calls. If it calls nobody, the store is
+        that service itself, with its SQLite files.
+        """
         client = self._client
         sources = {name for effect in self._warm_up.effects.values() for name in effect.tables}
         for effect in self._harness.application.experiment.expect.effects.values():
             service = self._queries.service_of(effect)
             called = set(self._services)
-            for _ in range(2):  # A heartbeat may come during one.
+            # Run the query twice and keep only the common callees, because a heartbeat may coincide with one run.
+            for _ in range(2):
                 since_ns = client.clock.now_ns()
                 await self._queries.run(query_of(effect), service)
                 calls = [client.kind_of(each) for each in client.messages_since(since_ns) if not each.is_answer]

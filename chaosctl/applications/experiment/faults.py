@@ -1,4 +1,7 @@
-"""The two faults that only trials inject. No file can name them, and a recording shows each as its parent."""
+"""The two faults that only trials inject.
+
+An experiment file cannot name them. A recording shows each under the kind of its base class, `delay` or `reset`.
+"""
 
 from chaosctl.experiment.latency import ConstantSampler
 from chaosctl.faults.link_faults import Delay, Reset

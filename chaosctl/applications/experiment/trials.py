@@ -1,6 +1,6 @@
 """The kinds of trials. Each is one table of `[[trials]]`, and its fields are the keys.
 
-The planner builds these tables, a regression test lists them, and each record of a trial keeps its own. So all parts
+The planner builds these tables, a regression test lists them, and each trial's record keeps its table. So all parts
 of the search ask the same type what a trial does, such as whether it is a race. Users read the docstrings of the kinds
 and of their fields in docs/reference/ and the JSON Schema.
 """
@@ -89,7 +89,7 @@ class TrialTable(TableWithKinds):
 
     @property
     def link(self) -> tuple[str, str]:
-        """The sender and the receiver between which the fault begins, with "" for one that it does not name."""
+        """The sender and the receiver between which the fault begins. Either is "" if the trial does not name it."""
         if self.trigger is None:
             return "", ""
         return self.trigger.source or "", self.trigger.dest or ""
@@ -101,12 +101,12 @@ class TrialTable(TableWithKinds):
 
     @property
     def held_until(self) -> Until | None:
-        """What its message is held for. None in a plain race, which waits only for the second request."""
+        """The event until which the trial holds its message, or None. A plain race has no such event."""
         return None
 
     @property
     def rival(self) -> str | None:
-        """The `against` of a trial that sends a second request."""
+        """The second request as the key `against` names it, or None if the trial sends no second request."""
         return None
 
     @property
@@ -132,7 +132,7 @@ class TrialTable(TableWithKinds):
 
     @property
     def is_reset(self) -> bool:
-        """Whether it resets connections: that of one message, those of a link, or those of a replica."""
+        """Whether it resets connections, be it at one message, on a whole link, or to isolate a replica."""
         return isinstance(self.injected(), Reset)
 
 

@@ -1,5 +1,9 @@
 """What is wrong with one trial, if anything? `judge_trial` checks the invariants, and words what they find.
 
+Each violated invariant becomes a *symptom*. A symptom is either proven, or in doubt, or a question to the user. One
+kind of question is a *difference to review*: data differs, and the user has not said whether that data matters. Only
+such a symptom has `choices`, the tables and columns that could be ignored (`rules/review.py`).
+
 The result is never stored with the trial. Every report computes it again, from the recording alone.
 """
 
@@ -20,16 +24,20 @@ from chaosctl.applications.records.trials import ReferenceRunEnded, RestartObser
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 TrialEnding = Literal["done", "undone", "neither", "unclear", ""]
+"""What has become of a trial's work: it was done, it was undone, or neither, which means that the data is wrong.
+
+It is "unclear" if only the user can tell, and "" if the changes were not compared.
+"""
 
 
 class Judgement(NamedTuple):
-    """A trial with all that is wrong, the proven first. `remarks` say what is odd without being wrong."""
+    """A trial with its symptoms, the proven symptoms first. `remarks` say what is odd without being wrong."""
 
     trial: Trial
     symptoms: list[Symptom]
     remarks: list[str]
     ending: TrialEnding = ""
-    """Empty if its changes were not compared. Only the user can tell how an "unclear" one has ended."""
+    """How the summary of a search counts this trial."""
     half_done: HalfDone | None = None
     """For a trial that has ended well: what the client's retry had to repair."""
 
@@ -81,7 +89,11 @@ def find_symptoms(analysis: TrialAnalysis, *, all_data_matters: bool = False) ->
 def _symptoms_of(
     groups: list[list[Invariant]], analysis: TrialAnalysis, *, all_data_matters: bool
 ) -> Iterator[Symptom]:
-    """Yield the symptoms of one topic. After a difference to review, it is judged again without that data."""
+    """Yield the symptoms of one *topic*, which is a list of groups of invariants that look at the same rows.
+
+    A difference to review could hide a failure. So after such a difference, we check the whole topic again, and ignore
+    the data that is to review.
+    """
     for anomaly in find_anomalies(groups, analysis):
         may_need_review = anomaly.type.is_weak or not all_data_matters
         review = find_review(anomaly, analysis) if may_need_review else None
@@ -94,7 +106,10 @@ def _symptoms_of(
 
 
 def _with_rows_of(review: Symptom, symptom: Symptom) -> Symptom:
-    """Return a failure without rows, such as that of an assertion, with the rows that probably explain it."""
+    """Return `symptom`, with the differences of `review` if it is a failure that shows no differences of its own.
+
+    A failed assertion, for example, names no rows, but the rows to review probably explain it.
+    """
     if symptom.differences or symptom.is_question:
         return symptom
     return replace(symptom, differences=review.differences, compared_with=review.compared_with)

@@ -41,11 +41,16 @@ class SampleAgain:
     """Something looks wrong. The fields say what, so that the runner can choose the reference runs to add."""
 
     differs_in: Literal["rows", "traits", "answers"] | None
-    """None if the trial does not differ from a reference run, but is stuck, for example."""
+    """What differs from the reference runs, or None if something else is wrong, such as a stuck program.
+
+    "traits" means that only details differ, such as which row has changed (`rules/traits.py`).
+    """
     tables: tuple[str, ...]
+    """The tables, stubs and effects that are wrong in the most certain symptom."""
     is_question: bool
     """Whether all that looks wrong is a question to the user, so that the application may be healthy."""
     is_undone: bool
+    """See `NothingWrong.is_undone`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,7 +58,7 @@ class NothingWrong:
     """Nothing looks wrong."""
 
     is_undone: bool
-    """Whether a transaction has given up and taken its work back, and the scenario may count on that work."""
+    """Whether a transaction has aborted and taken back work on which the rest of the scenario may rely."""
 
 
 @overload
@@ -84,6 +89,11 @@ def next_step(
 
 
 def _is_undone(analysis: TrialAnalysis) -> bool:
+    """Return whether an abort may have taken back the work that the scenario expects.
+
+    If one attempt has aborted and another is done, that work is normally there. But if both requests of a race got a
+    success, we cannot tell which request has aborted.
+    """
     closest = analysis.closest
     if closest is None or closest.abort is None:
         return False
@@ -111,7 +121,8 @@ def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | 
         return None
 
     cause = str(suspect_of(analysis.trial, symptom, warm_up).cause) if symptom else ""
-    if new_statuses and (symptom is None or symptom.is_question):  # Many endings share these statuses.
+    # Name the wait after the new statuses, because many trials that end differently wait for the same statuses.
+    if new_statuses and (symptom is None or symptom.is_question):
         cause = str(new_statuses)
     expects_timer = any(is_among(table, warm_up.polled) for table, _status in new_statuses)
     may_depend_on_leader = bool(new_statuses)
@@ -165,7 +176,11 @@ def _finished_tables(analysis: TrialAnalysis) -> set[str]:
 
 
 def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:
-    """Return the polled tables with a new row whose key a reader usually notes, and has not noted yet."""
+    """Return the polled tables with a new row that their reader has not reached yet.
+
+    A reader may keep a *cursor*: it notes the key of the last row that it has handled. We look for tables whose cursor
+    moves to the newest row in every reference run, but has not done so in these `rows`.
+    """
     noted_by_run = [_noted_tables(run.changes) for run in analysis.reference.runs_of([analysis.request.name])]
     if not noted_by_run:
         return set()
@@ -175,6 +190,7 @@ def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:
 
 
 def _noted_tables(rows: list[Change]) -> set[str]:
+    """Return the tables to whose newest row these changes have moved a cursor."""
     noted: set[str] = set()
     for row in rows:
         for tables in row.newest_of.values():

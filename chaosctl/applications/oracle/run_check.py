@@ -33,7 +33,8 @@ class Changes:
         for judgement in judgements:
             for symptom in judgement.symptoms:
                 suspect = suspect_of(judgement.trial, symptom, reference.warm_up)
-                # The regression test of an accepted finding still fails. But a question needs its answer only once.
+                # Here `[expect.accept]` only answers questions, so that the user is not asked again. It does not excuse
+                # a proven symptom, so the regression test of an accepted finding still fails.
                 is_answered = symptom.is_question and suspect.key.accepted_as(info.contract.accepted_findings)
                 if not is_answered:
                     suspects.append(suspect)
@@ -43,7 +44,11 @@ class Changes:
 
 
 def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
-    """Return the result for the first suspect that is proven, or else for the first of all."""
+    """Return the result for the first suspect that is proven, or else for the first of all.
+
+    Only a proven symptom fails. A difference to review, which has `choices`, and any other question are unknown, and
+    come with the line of TOML that answers them.
+    """
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
@@ -58,7 +63,8 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
         return untested(" ".join([symptom.title, symptom.doubt, *answers]), *map(Evidence, answers), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
-        if symptom.leftovers:  # They make the line so long that it would be truncated as part of the reason.
+        # The line for an abort lists all that the abort has left, and would be truncated as part of the reason.
+        if symptom.leftovers:
             return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer))
         return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
     if symptom.doubt:
@@ -78,7 +84,7 @@ def _pass_if_tested(reference: ReferenceBehavior) -> CheckResult:
 
 
 def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
-    """Return why the lack of symptoms proves nothing, or "" if it does."""
+    """Return why the lack of symptoms proves nothing, or "" if the trials have tested enough for a pass."""
     trials = reference.trials
     if not trials:
         return "No trial ran."

@@ -1,6 +1,17 @@
 """Chooses the messages that are held until something happens (`applications/execution/holds.py`).
 
-Such a trial waits for a timer of the application. So each kind of call gets one, and not each request.
+Such a trial is slow, because it waits for a timer of the application. So if several requests make the same kind of
+call, that call is usually held in only one of them.
+
+    what is held                                until
+    a write under a lock                        the lock has expired
+    a transaction, or the claim of a job        a check-back or a sweeper has acted
+    a call from one program to another          the caller has timed out, and has retried or compensated
+    the commit after a prepared branch          a recovery has ended that branch of the two-phase commit
+    the commit of a row in a polled table       a later row has been polled
+
+In a *check-back*, a service that was told of a coming transaction asks what has become of it. A *sweeper* is a periodic
+job that finishes or cancels old, unfinished rows.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,7 +23,7 @@ from chaosctl.applications.records.trials import CLIENTS, KnownRequest, UsualMes
 
 
 class LongHold(NamedTuple):
-    """Where and for what to plan a `HoldTrial`."""
+    """The outline of a `HoldTrial`: which message of which request to hold, and until what event."""
 
     request: KnownRequest
     message: UsualMessage
@@ -20,7 +31,7 @@ class LongHold(NamedTuple):
 
 
 class LongRace(NamedTuple):
-    """The same for a `RaceTrial` with `until`."""
+    """The outline of a `RaceTrial` with `until`. `against` names its second request."""
 
     request: KnownRequest
     message: UsualMessage
@@ -29,7 +40,7 @@ class LongRace(NamedTuple):
 
 
 def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHold | LongRace]:
-    """Return one hold for each kind of call, in the request that does most."""
+    """Return one hold for each kind of call, in the request with the most commits that makes this call."""
     holds: dict[object, LongHold | LongRace] = {}
     # Requests that are refused or fail come last.
     busiest_first = sorted(requests, key=lambda each: (each.status.startswith(("4", "5")), -len(_commits(each))))
@@ -44,7 +55,8 @@ def long_holds(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[LongHo
             *_inserts(request, warm_up),
         ]
         for hold in candidates:
-            # One label of SQL stands for any statement on its table, and only some of those may be fenced.
+            # Holds for a lock or a timer are planned once per route. Different statements on one table share a label,
+            # and one route may guard its statement against coming late while another route does not.
             route = route_of(request.name) if hold.until in ("lock-expiry", "timer") else ""
             race = race_against(hold.against) if isinstance(hold, LongRace) else None
             holds.setdefault((str(hold.message), race, route), hold)
@@ -59,7 +71,8 @@ def is_commit(message: UsualMessage) -> bool:
 def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, str]]) -> Iterator[LongHold]:
     """Yield a hold of each call between programs.
 
-    A caller that only passes a request on has little to compensate, so it gets a hold only on a link that has none.
+    A caller that only passes a request on has little to compensate, so its call is held only if no other hold
+    tests that link yet.
     """
     commits = _commits(request)
     for call in commits:
@@ -84,10 +97,13 @@ def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
 
 
 def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
-    """Yield holds of the transactions that a timer may give up on: of each program, the first and the last.
+    """Yield holds of the transactions that a check-back or a sweeper may give up on.
 
-    Before its first write, a transaction has no lock that could keep the timer waiting. At its commit, it has made all
-    its checks. Either may show a bug that the other hides, unless the timer needs a row that is locked by then.
+    Of each program, we take the first and the last such transaction, and hold its first write. At that point, the
+    transaction has no lock that could keep the timer waiting.
+
+    If a check-back may come, we also hold the commit, where the transaction has made all its checks. Each of the two
+    holds may show a bug that the other hides. We skip the commit if the timer needs a row that is locked by then.
     """
     commits = _commits(request)
     if any(each.is_prepare for each in commits):
@@ -95,7 +111,7 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
     for program, service in warm_up.services.items():
         is_single_worker = service.role == "worker" and service.replicas <= 1
         if service.role != "api" and not is_single_worker:
-            continue  # A failover pauses a replica at each step.
+            continue  # A worker with replicas needs no such hold, because failovers pause it at each step.
         steps = _steps_of(program, request, warm_up)
         announced = []
         if service.role == "api":
@@ -117,9 +133,9 @@ class _ProgramSteps(NamedTuple):
     """The commits that one program sends for a request."""
 
     transactions: list[UsualMessage]
-    """Those that end a transaction which has written or locked something on a server."""
+    """The commits that end a transaction which has written or locked something on a server."""
     calls: list[UsualMessage]
-    """All others, except calls to stubs."""
+    """The other commits, such as calls to programs. Calls to stubs are left out."""
 
 
 def _steps_of(program: str, request: KnownRequest, warm_up: WarmUp) -> _ProgramSteps:
@@ -142,10 +158,11 @@ def _first_and_last(commits: list[UsualMessage]) -> list[UsualMessage]:
 
 
 def _claimed_jobs(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
-    """Yield holds of a program that has claimed a job in a table, which may meanwhile go to another of its threads.
+    """Yield holds that stall a thread which has claimed a job in a table, so that another thread may get the same job.
 
-    The answer to the claim comes before any lock that could keep that thread out, and the first write of the work comes
-    after any check of the lease. With replicas, a failover tests both.
+    We hold two messages. At the answer to the claim, the thread has no lock yet that could keep another thread out. At
+    the first write of its work, it has already made any check of its lease. A program with replicas is skipped, because
+    failovers test both cases.
     """
     for program, service in warm_up.services.items():
         if service.replicas > 1:
@@ -195,10 +212,14 @@ def _may_meet_sweeper(commit: UsualMessage, request: KnownRequest, warm_up: Warm
 
 
 def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp) -> set[str]:
-    """Return the polled tables and keys in which a program, or one that it calls, has left work before this commit.
+    """Return the polled tables and keys in which a sweeper could find unfinished work while this commit is held.
 
-    What it did for an earlier call of another program does not count, because `_calls` makes the next call late. Nor
-    does what it did before its own poll fetched the row, or before a failover can pause it in the background.
+    These are the tables and keys that the commit's program, or a program that it calls, has written earlier in the
+    request. Only the writes since the last of these events count:
+
+    - Another program calls this program, or gets its answer. `_calls` already tests a delay between two calls.
+    - The program receives a job, as when its own poll fetches the row.
+    - The client gets its answer, if the program has replicas. Failovers pause the program in its work after that.
     """
     earlier: list[UsualMessage] = []
     for each in request.messages[: request.messages.index(commit)]:
@@ -222,8 +243,9 @@ def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp)
 def _under_lock(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
     """Yield races that hold each write under a lock until that lock expires.
 
-    The second request must want the same lock, as a repetition does. But a repetition may do no harm, so another
-    request with that lock is tried too, or else another user if the request is idempotent.
+    The second request must want the same lock, so we send the same request again. But that may do no harm even without
+    a lock. So we also try a neighbouring request that takes this lock. If there is no such neighbour and the request is
+    idempotent, we try the request of another user.
     """
     if not request.lock:
         return

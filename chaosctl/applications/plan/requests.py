@@ -1,6 +1,11 @@
 """The trials that are possible for one request: its faults, its failovers and its races.
 
-`trials.py` explains the terms, and combines the trials of all requests into a plan.
+A *program* is a service that runs the user's code. A *commit* is any message that asks for a lasting change, and a
+*delivery* hands a job to a program. `trials.py` shows which faults are tried at these messages, and combines the trials
+of all requests into a plan.
+
+A trial may name what it `covers`, such as one commit. A search can pass only if, for each such name, at least one trial
+was injected. A trial whose `covers` is empty need not be injected.
 """
 
 from collections import Counter, defaultdict
@@ -48,6 +53,7 @@ RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
 MAX_LOST_COMMITS = 4
 MAX_DELAYS = 3
 MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
+"""At how many different messages a request is held at most, for each kind of race."""
 
 _Item = TypeVar("_Item")
 
@@ -64,6 +70,7 @@ class RequestPlanner:
         self.identity = self.route, request.status, frozenset(map(str, self.messages))
         """Equal for the steps of a scenario that run the same code in the same way."""
         self._firsts = [message for message in self.messages if message.nth == 1]
+        """The first occurrence of each message, without the repeats that a loop sends."""
         self._commits = [each for each in self._firsts if is_commit(each)]
         self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
         calls = [message for message in self._firsts if not message.is_answer]
@@ -89,9 +96,10 @@ class RequestPlanner:
             yield from map(self._delay, _spread(self._commits, MAX_DELAYS))
 
     def faults_beside(self, planners: list["RequestPlanner"]) -> list[PlannedTrial]:
-        """Return the faults of this request that add something to those of the others.
+        """Return the faults of this request, without the faults that another of the `planners` already tries.
 
-        A refused request begins like a successful one of its route, so the faults in that part are tried only there.
+        A refused request begins with the same messages as a successful request of its route. The faults in that common
+        part are tried only in the successful request.
         """
         faults = list(self.faults())
         is_refused = self.request.status.startswith("4")
@@ -109,7 +117,10 @@ class RequestPlanner:
         return [trial for trial in faults if trial.fault not in already_tried]
 
     def everything(self, max_occurrences: int) -> Iterator[PlannedTrial]:
-        """Yield the trials of `--thorough`: all that may differ. A message is tried at its first few occurrences."""
+        """Yield the trials of `--thorough`: every fault and race that may have a result of its own.
+
+        A message that repeats is tried only at its first `max_occurrences`, except that every commit is tried.
+        """
         messages = [message for message in self.messages if message.commits or message.nth <= max_occurrences]
         committing = {message.exchange for message in messages if message.commits}
         for message in messages:
@@ -124,7 +135,8 @@ class RequestPlanner:
     def _all_faults_at(self, message: UsualMessage, *, is_in_transaction: bool) -> Iterator[PlannedTrial]:
         program = self._program_of(message)
         yield self.reset(message)
-        if message.commits or not is_in_transaction:  # A crash rolls a whole transaction back.
+        # A crash anywhere in a transaction rolls all of it back, so within a transaction we crash only at the commit.
+        if message.commits or not is_in_transaction:
             yield self.crash(program, message)
         if message.commits or not message.is_answer:
             yield self._delay(message)
@@ -135,9 +147,10 @@ class RequestPlanner:
                 yield self.crash(message.callee, message, is_outage=True)
 
     def crash_of(self, service: str) -> PlannedTrial | None:
-        """Return a crash of a service when it has just confirmed a change or got that confirmed, if it takes part.
+        """Return a trial that crashes a service, or None if the service takes no part in this request.
 
-        A server without durable data is crashed at a delivery instead. The client has then been told that all is well.
+        We prefer the moment at which the service sends or receives the answer to a commit. A server without durable
+        data is crashed when it delivers a job instead, because the client has then been told that all is well.
         """
         ranked = [*self._commit_answers, *self.messages]
         if self._warm_up.services[service].why_it_forgets:
@@ -154,7 +167,8 @@ class RequestPlanner:
         answers = sorted(self._commit_answers, key=lambda message: -write_counts[message.exchange])
         answered = {_call_of(answer) for answer in answers}
         unanswered = [commit for commit in self._commits if _call_of(commit) not in answered]
-        # A client that loses its answer sends the request again. Only an idempotent one promises anything for that.
+        # A client that loses its answer sends the request again. Only an idempotent request must then take effect just
+        # once, so only such a request loses its answer.
         to_client = []
         if self.request.is_idempotent:
             to_client = [message for message in self._firsts if message.dest == CLIENTS]
@@ -162,7 +176,7 @@ class RequestPlanner:
         return [*in_turns([answers + unanswered, lost]), *self.deliveries, *to_client, *self._outer_calls()]
 
     def _outer_calls(self) -> list[UsualMessage]:
-        """Return the first and the last call on each link that is no commit."""
+        """Return for each link the first and the last of the calls that are not commits."""
         by_link = defaultdict(list)
         for message in self._firsts:
             if message.commits or message.is_answer or message.caller == CLIENTS:
@@ -172,7 +186,11 @@ class RequestPlanner:
         return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
 
     def _gap_ends(self) -> Iterator[UsualMessage]:
-        """Yield each commit that follows another lasting step of its program. A crash there loses that commit."""
+        """Yield the commits at which a crash leaves a program's work half done.
+
+        A *gap* is the time from a program's commit or delivery to its next commit. A crash at the end of the gap loses
+        that next commit, while the earlier step stays.
+        """
         has_begun = set()
         for message in self.messages:
             program = self._program_of(message)
@@ -193,9 +211,11 @@ class RequestPlanner:
     # Failovers.
 
     def steps_in_background(self, program: str) -> list[UsualMessage]:
-        """Return the first write or lock of each transaction or call that a program makes while it serves no call.
+        """Return the messages at which a failover can interrupt a program's work in the background.
 
-        Later in a transaction, it would have locks for which the other replicas only wait.
+        Work is in the background if the program is not serving a call. Of each transaction or call, we take the first
+        message that writes, locks or commits. At a later message, the program would hold locks, and the other replicas
+        would only wait for them.
         """
         if not self.request.is_async:
             return []
@@ -218,7 +238,11 @@ class RequestPlanner:
         return trial
 
     def overtaken_leader(self, step: UsualMessage) -> PlannedTrial:
-        """Return a pause during which the next leader writes newer data, at best for a later request."""
+        """Return a trial that pauses the leader before a step, while the next leader serves a second request.
+
+        The old leader may then overwrite newer data. If possible, the second request is a later request of the scenario
+        that gives the same program work.
+        """
         program = step.source
         message = self._before_transaction(step)
         rivals = (each.request.name for each in self.neighbours() if each.steps_in_background(program))
@@ -233,7 +257,8 @@ class RequestPlanner:
     def _before_transaction(self, step: UsualMessage) -> UsualMessage:
         """Return the message at which to pause a program before a step.
 
-        A server may end an idle transaction, so the pause comes before the step's transaction, unless that reads first.
+        A server may end a transaction that stays idle, so we pause before the step's transaction begins. But if the
+        transaction reads first, we pause at the step itself, so that the pause falls between the read and the write.
         """
         earlier = [each for each in self.messages[: self.messages.index(step)] if self._program_of(each) == step.source]
         inside = [each for each in earlier if each.exchange == step.exchange]
@@ -241,7 +266,8 @@ class RequestPlanner:
             return step
         if inside:
             return inside[0]
-        # If polls send a BEGIN too, no fault can wait for this one. So take what the program has received before it.
+        # If polls send a BEGIN too, this transaction's BEGIN is not among the request's messages, and no fault can wait
+        # for it. So we take the message that the program has received just before.
         if earlier and earlier[-1].dest == step.source:
             return earlier[-1]
         return step
@@ -254,7 +280,7 @@ class RequestPlanner:
         return [RequestPlanner(self._warm_up, self._warm_up.request(name)) for name in names]
 
     def creates_data_of(self, other: "RequestPlanner") -> bool:
-        """Return whether it only adds what the other uses, without a look at what the other writes."""
+        """Return whether all writes of this request are inserts, and it reads nothing that the other request writes."""
         writes = [message for message in self.messages if message.writes]
         only_adds = all(message.label.startswith("INSERT") for message in writes)
         return bool(writes) and only_adds and self.request.reads.isdisjoint(other.request.writes)
@@ -274,7 +300,10 @@ class RequestPlanner:
         return [self._race(message, other.request.name) for message in holds[: MAX_HOLDS["together"]]]
 
     def _holds(self, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
-        """Return the messages before which to hold a request, the likeliest first. Another one uses `shared`."""
+        """Return the messages at which to hold a request in a race, with the likeliest to show a bug first.
+
+        `shared` has the tables and keys that the second request uses, if that is a different request.
+        """
         ranking = HoldRanking(shared)
         for message in messages:
             if self._can_hold(message):
@@ -292,7 +321,8 @@ class RequestPlanner:
     def _race(self, message: UsualMessage, against: str, until: RaceEnd | None = None) -> PlannedTrial:
         """Return a race that holds this message.
 
-        If both requests share a connection, that hold blocks the second too. So its fallback holds the answer before.
+        If both requests share a connection, that hold blocks the second request too. For this case the trial gets a
+        `fallback`, which holds the last answer that the program receives before the message.
         """
         action = f"{_race_text(against)}, held"
         if until:

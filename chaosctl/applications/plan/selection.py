@@ -43,7 +43,11 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
 
 
 def _requests_named(texts: Iterable[str], requests: list[KnownRequest]) -> list[KnownRequest]:
-    """Return what `--only` names. A whole name selects only itself, although a longer one may contain it."""
+    """Return the requests that the arguments of `--only` select. Raises BadInput if an argument selects none.
+
+    An argument selects every request whose name contains it. But if it is the whole name or route of a request, only
+    those exact matches count, so "POST /orders" does not select "POST /orders/*/pay" as well.
+    """
     names = set()
     for text in texts:
         whole_matches = [each.name for each in requests if text in (each.name, route_of(each.name))]

@@ -14,7 +14,11 @@ from chaosctl.applications.reference.behavior import bare_name, is_like
 
 
 def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> RequestFlow:
-    """Return the flow of a trial, given its position and its wrong tables. Raises BadInput for a damaged log."""
+    """Return the flow of the trial at this position in the recording, or an empty flow if there is no such trial.
+
+    `subjects` are the tables, stubs and effects that the trial has left wrong. The flow marks the messages that touch
+    them. Raises BadInput for a damaged log.
+    """
     trials = [event.trial for event in events_of(recording, TrialEnded)]
     if not 0 <= position < len(trials):
         return RequestFlow("", steps=[], faults=[])
@@ -58,20 +62,26 @@ class _TrialAnnotator(Annotator):
         return not sent.is_answer and not self._wrong_tables.isdisjoint(names)
 
     def _program_of(self, held: MessageRow, recording: Recording) -> str:
-        """Return the caller. A server that answers or delivers is the same for both requests."""
+        """Return the program in which the two requests race, which is one end of the held message.
+
+        That is usually the sender. But if the message comes from a server, or is the answer to a program's call, it is
+        the receiver, because the service that answers is the same for both requests.
+        """
         sender, receiver = self.service_of(held.process), self.service_of(held.dest)
         is_server = any(event.warm_up.role_of(sender) == "server" for event in events_of(recording, WarmedUp))
         return receiver if is_server or (held.is_answer and held.connection) else sender
 
 
 def _requests_in(messages: Sequence[JoinedMessage]) -> list[JoinedMessage]:
+    """Return the requests of clients. Unlike the calls between services, they have no `connection`."""
     return [message for message in messages if not (message.sent.connection or message.sent.is_answer)]
 
 
 def _statuses(recording: Recording, messages: Sequence[JoinedMessage], trial: Trial) -> Iterator[tuple[int, str]]:
     """Yield the ID and the label of each answer that a client got.
 
-    The label points out an unusual success, because an HTML form may refuse with status 200.
+    The label is the answer's status. If a success differs from the answers in the reference runs, the label says so,
+    because an HTML form may refuse with status 200.
     """
     reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):

@@ -6,6 +6,10 @@ the answers of the requests, and their *changes*: the rows, Redis keys, calls to
 afterwards.
 
 The file follows the order of a run: changes and reference runs, the `WarmUp`, and the `Trial` with its phases.
+
+Most changes are in the *cells* of a row. A cell is one value under a *path*, which is a column or a field within JSON,
+such as "doc.owner" (`reference/rows.py`). An *effect* is a query of the user that lists one ID each time that something
+has happened. A *reading* is one look at the data of the servers.
 """
 
 import re
@@ -29,9 +33,9 @@ class Moment(msgspec.Struct, frozen=True, array_like=True):
     """A time in a cell."""
 
     at_s: float
-    """Since 1970."""
+    """The time in seconds since 1970."""
     ahead_s: float
-    """From the start of the trial or reference run."""
+    """How far the time lies after the start of the trial or reference run. It is negative for an earlier time."""
 
     def __str__(self) -> str:
         return TIME
@@ -42,7 +46,7 @@ TIME = "<time>"
 
 Cell = float | str | Moment | None
 Store = Literal["effect", "call", "mail", "table", "redis"]
-"""Where a change is. Those that tell a reader most come first."""
+"""The kind of place in which a change was seen. The kinds that tell a reader most come first."""
 
 _SQL_LABEL = re.compile(
     r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT|PREPARE|ROLLBACK) [^/]"
@@ -51,11 +55,14 @@ _SQL_LABEL = re.compile(
 
 
 class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """Leaves its defaults out of the recording."""
+    """A record whose fields are left out of the recording if they have their default value."""
 
 
 class FrozenRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The same, for what never changes. An unknown field is an error, because a trial that looks empty would pass."""
+    """Like a `Record`, but immutable.
+
+    Reading one with an unknown field is an error. If the field were skipped, a trial could look empty, and pass.
+    """
 
 
 class Change(Record, kw_only=True):
@@ -68,23 +75,26 @@ class Change(Record, kw_only=True):
     cells: dict[str, tuple[Cell, Cell]] = {}
     """The old and the new value of each column or JSON path that differs."""
     traits: dict[str, str] = {}
-    """What the cells leave out, such as which row it is (`applications/oracle/rules/traits.py`)."""
+    """Facts about the change that its cells leave out, such as the row's primary key (`oracle/rules/traits.py`)."""
     passed: dict[str, list[Cell]] = {}
-    """The values that a cell was seen to have between those two."""
+    """For each path, the intermediate values that its cell was seen to have between the old and the new value."""
     stage: int = 0
+    """The number of the reading that first showed the change. The rows of one commit share a number."""
     last_stage: int = 0
-    """The numbers of the readings that first showed the change, and its end. Rows of one commit share a number."""
+    """The number of the reading that showed the row's last version."""
     is_foreign: bool = False
     """Whether the row has the ID of an earlier request, and not that of this one."""
     is_settled: bool = False
-    """For such a row: whether the work of that request was over before this one began."""
+    """For a foreign row: whether the work of the earlier request was over before this request began."""
     has_own_id: bool = False
+    """Whether the row contains the ID of a request under test."""
     newest_of: dict[str, list[str]] = {}
-    """For a number that has changed: the tables whose newest row has it as its key."""
+    """For the path of a number that has changed: the tables whose newest row has the new number as its key."""
     expires: bool = False
     is_fleeting: bool = False
-    """Whether it expires so soon that a trial may outlast it."""
+    """Whether the Redis key expires so soon that a trial may outlast it."""
     idempotency_key: int = 0
+    """For a call to a stub: a digest of its idempotency key, or 0 if it has none."""
 
     @property
     def has_only_traits(self) -> bool:
@@ -104,13 +114,13 @@ class Answer(FrozenRecord, frozen=True, kw_only=True):
     status: str
     """The HTTP status, or "no answer". An operation of the file has "ok", "refused" or "error"."""
     shape: str = ""
-    """The keys at the top of a JSON body, or the target of a redirect. They tell an error that has status 200."""
+    """The top-level keys of a JSON body, or the target of a redirect. They can reveal an error with status 200."""
     digest: str = ""
     """The digest of the body and the cookies, without times."""
     texts: tuple[str, ...] = ()
     """The digests of the first texts in the body, one of which may be the status of a row."""
     is_error: bool = False
-    """Whether it is neither a success nor the "no" of a healthy application."""
+    """Whether the request has failed. A refusal, which a healthy application may give too, is not an error."""
 
     @property
     def is_refusal(self) -> bool:
@@ -121,7 +131,7 @@ class ReferenceRun(FrozenRecord, frozen=True, kw_only=True):
     """Requests without a fault, one after the other."""
 
     requests: list[str]
-    """Their names. There are two if the reference run is for a race."""
+    """The names of the requests. There are two if the reference run is for a race."""
     race: Race | None = None
     answers: list[Answer]
     changes: list[Change] = []
@@ -130,13 +140,13 @@ class ReferenceRun(FrozenRecord, frozen=True, kw_only=True):
     has_stages: bool = False
     """Whether the servers were read between each two commits."""
     lacks_effect: bool = False
-    """Whether the wait for a declared effect of an operation was in vain."""
+    """Whether a declared effect of an operation was still missing when the runner stopped waiting for it."""
     begins_series: bool = False
-    """Whether the programs were restarted for it, because a reference run had differed after a fault."""
+    """Whether the programs were restarted before this run, because a reference run had differed after a fault."""
 
 
 class UsualMessage(Record, kw_only=True):
-    """A message that a request causes every time, so that a fault can wait for it. Its ends are services."""
+    """A message between two services that a request causes every time, so that a fault can wait for it."""
 
     source: str
     dest: str
@@ -150,13 +160,14 @@ class UsualMessage(Record, kw_only=True):
     is_prepare: bool = False
     """Whether it prepares a branch of a two-phase commit."""
     is_delivery: bool = False
-    """Whether it hands a job to a program: from a server unasked, or in the answer to a poll."""
+    """Whether it hands a job to a program, either pushed by a server or as the answer to a poll."""
     exchange: int = 0
-    """The same for a call and its answer, and within a transaction."""
+    """A number that a call shares with its answer, and with the other messages of its transaction."""
     reads: list[str] = []
     writes: list[str] = []
-    """Tables or Redis keys."""
+    """`reads` and `writes` name the tables or Redis keys that the message uses."""
     locks: bool = False
+    """Whether it explicitly asks for a lock, as SELECT FOR UPDATE does."""
     is_refusable: bool = False
     """Whether a fault can answer it with a status."""
 
@@ -191,9 +202,9 @@ class KnownLock(Record, kw_only=True):
 
     name: str
     lasts_s: float = 0.0
-    """0 if the data does not show that."""
+    """After how long the lock expires, or 0 if the data does not show that."""
     guarded: list[UsualMessage] = []
-    """The writes that most likely rely on it."""
+    """The writes that most likely rely on the lock."""
     tokens: list[tuple[str, str]] = []
     """The table and the path of each fencing token: a counter that rises by 1 whenever the lock is taken."""
 
@@ -207,7 +218,7 @@ class KnownRequest(Record, kw_only=True):
     """A request of the scenario, or an operation of the file."""
 
     name: str
-    """Such as `POST /orders/*`, with ` #2` if an earlier request has that name."""
+    """A name such as `POST /orders/*`, followed by ` #2` if an earlier request has the same name."""
     status: str = ""
     """The status of its usual answer."""
     is_operation: bool = False
@@ -215,22 +226,26 @@ class KnownRequest(Record, kw_only=True):
     is_only_passed_on: bool = False
     """Whether the scenario sends it to a stub, or to a service that is left out. It gets no trials."""
     is_safe: bool = False
-    """Whether its method promises to change nothing."""
+    """Whether its HTTP method promises to change nothing, as GET does."""
     is_idempotent: bool = False
     is_async: bool = False
     """Whether some of its work comes after its answer, or from a worker."""
     messages: list[UsualMessage] = []
     messages_if_first: list[UsualMessage] = []
-    """For a request that usually writes nothing: those that it causes if it overtakes the one before it."""
+    """For a request that usually writes nothing: the messages that it causes if it overtakes the previous request."""
     first_tables: list[str] = []
     """The tables and keys that it wrote in the scenario's first run, and that gained or lost rows in that run."""
     lock: KnownLock | None = None
     neighbours: dict[str, str] = {}
-    """The next requests that touch its data, each with why the two cannot be raced, or ""."""
-    unread_stores: dict[str, str] = {}
-    """The stores that it uses, that cannot be read and that have no effect, whether or not the file ignores them.
+    """The next requests of the scenario that touch the data of this request.
 
-    Each is named as in `expect.ignore`, with a clause that says why, such as "is a SQLite file".
+    Each name maps to the reason why the two requests cannot be raced, or to "" if they can.
+    """
+    unread_stores: dict[str, str] = {}
+    """The stores that the request uses, but that chaosctl can neither read nor observe through a declared effect.
+
+    Each key names a store as `expect.ignore` would, and is here even if the file ignores that store. Its value says why
+    the store cannot be read, such as "is a SQLite file".
     """
 
     @property
@@ -242,7 +257,11 @@ class KnownRequest(Record, kw_only=True):
         return {name for message in self.messages for name in message.writes}
 
     def shares_data_with(self, other: "KnownRequest") -> bool:
-        """Return whether one writes a table or key that the other uses. A protocol that we cannot read hides that."""
+        """Return whether one of the two requests writes a table or key that the other request uses.
+
+        A protocol that we cannot read shows no tables or keys. So if both requests commit to the same server and
+        neither has a known write, we assume that they share data.
+        """
         has_common_store = bool(self._commit_targets() & other._commit_targets())
         is_hidden = has_common_store and not (self.writes or other.writes)
         return is_hidden or self._writes_data_of(other) or other._writes_data_of(self)
@@ -268,13 +287,16 @@ class KnownService(Record, kw_only=True):
     """Clients call an "api". A "worker" is any other program."""
     replicas: int = 1
     why_it_forgets: str = ""
-    """For a server that is set up to lose acknowledged data in a crash."""
+    """Why this server, as it is set up, loses acknowledged data in a crash. It is empty for other services."""
     is_readable: bool = False
     """For a server: whether chaosctl reads its data or its queues."""
     has_standby: bool = False
     """Whether one replica did all work in the background, and polled in another way than the rest."""
     leases: list[str] = []
-    """The tables and keys that it writes when idle or elected, and that no request changes. Heartbeats too."""
+    """The tables and keys that hold the service's leases and heartbeats.
+
+    They are those that the service writes when it is idle or elected, and that no request changes.
+    """
 
     @property
     def may_have_leader(self) -> bool:
@@ -305,7 +327,7 @@ class WarmUp(Record, kw_only=True):
     services: dict[str, KnownService] = {}
     requests: list[KnownRequest] = []
     links: list[tuple[str, str]] = []
-    """Each service that has called another, with that one."""
+    """The caller and the callee, for each service that was seen to call another."""
     polls: list[tuple[str, str]] = []
     """Those links that the idle application uses."""
     polled: list[str] = []
@@ -314,26 +336,29 @@ class WarmUp(Record, kw_only=True):
     idle_stamped: list[str] = []
     """The tables in which the idle application only sets a time to now, which makes no `Change`."""
     process_names: list[ProcessName] = []
-    """The names that were proven later, by other instances of the search or by runs that are no reference."""
+    """Where rows name a process, as proven after the warm-up by other instances or by runs that are no reference."""
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
-    """The tables that are read."""
+    """The tables that chaosctl reads."""
     too_large: list[str] = []
+    """The tables that are too large for chaosctl to read."""
     work_pause_s: float = 0.0
-    """The silence after which work in the background is over."""
+    """How long the application must be silent until its work in the background counts as finished."""
     gaps: list[str] = []
+    """Sentences for the report on what should be tested and cannot be. Each prevents a pass."""
     notes: list[str] = []
+    """Sentences for the report on what else is not tested. They do not prevent a pass."""
 
     @property
     def outline(self) -> list[str]:
-        """What all warm-ups of one application agree on: the requests that may change data, with their answers."""
+        """The requests that may change data, with their statuses. All warm-ups of one application agree on these."""
         return [f"{request.name} with status {request.status}" for request in self.requests if not request.is_safe]
 
     @property
     def has_unused_server(self) -> bool:
-        """Whether no program has connected to some server yet.
+        """Whether there is a server to which no program has connected yet.
 
-        If that stays so, the faults of that server have tested nothing, which only the end of a run reports.
+        If no program ever connects, the faults of that server have tested nothing. A run reports that only at its end.
         """
         servers = {name for name, service in self.services.items() if service.role == "server"}
         return bool(servers - {dest for _, dest in self.links})
@@ -343,7 +368,7 @@ class WarmUp(Record, kw_only=True):
 
     @property
     def tokens(self) -> set[tuple[str, str]]:
-        """The fencing tokens of all locks. A request that is refused draws one too."""
+        """The table and the path of the fencing tokens of all locks. Even a refused request draws a token."""
         tokens: set[tuple[str, str]] = set()
         for request in self.requests:
             if request.lock:
@@ -369,9 +394,9 @@ class Outage(FrozenRecord, frozen=True, kw_only=True):
     what: str
     did_restart_help: bool
     is_proven: bool
-    """Whether a healthy application would have worked by then."""
+    """Whether chaosctl waited so long that a healthy application would have worked again."""
     changes: list[Change] | None = None
-    """If only the restart has finished the trial's own work: its changes before that."""
+    """The trial's changes before the restart. They are set only if its own work needed that restart to finish."""
 
 
 class InDoubt(FrozenRecord, frozen=True, kw_only=True):
@@ -380,7 +405,7 @@ class InDoubt(FrozenRecord, frozen=True, kw_only=True):
     servers: list[str]
     waited_s: float
     is_proven: bool
-    """Whether the application's recovery had its whole time."""
+    """Whether chaosctl waited the full time that the application has to end the branches itself."""
 
 
 class Absence(FrozenRecord, frozen=True, kw_only=True):
@@ -388,11 +413,11 @@ class Absence(FrozenRecord, frozen=True, kw_only=True):
 
     node: str
     length_s: float = 0.0
-    """0 for a standby that acted as the leader after a single reset."""
+    """How long the replica was absent. It is 0 for a standby that acted as the leader after a single reset."""
     takeover_s: float | None = None
-    """After what time another one acted in its place."""
+    """How long it took until another replica acted in its place, or None if no replica did."""
     lease_s: float = 0.0
-    """If none did: how long the lease had left when the replica failed, or 0 if the data does not show that."""
+    """If no replica took over: how long the lease had left at the failure, or 0 if the data does not show that."""
 
 
 class StackFrame(msgspec.Struct, frozen=True):
@@ -420,13 +445,16 @@ NO_REFERENCE_FOR_LEADER = "no reference run had shown what another replica write
 
 
 class HoldResult(FrozenRecord, frozen=True, kw_only=True):
-    """How a race, a hold or a failover has held its message."""
+    """What happened while a race, a hold or a failover kept a message back.
+
+    A hold tries to *outlast* something, such as a timeout or a lock: it keeps its message until that has expired.
+    """
 
     held_s: float = 0.0
     hung_s: float = 0.0
     """How long a program waited for a stub, if it never gave up."""
     not_outlasted: str = ""
-    """Why the hold ended before what it waited for, with the length of the timer."""
+    """Why the hold did not outlast what it waited for, such as "lock lasts 600 s, and was not outlasted", or ""."""
     expired_lock: str = ""
     """The lock that the hold has outlasted."""
     has_stale_write: bool = False
@@ -436,12 +464,12 @@ class HoldResult(FrozenRecord, frozen=True, kw_only=True):
 
 
 class Injection(FrozenRecord, frozen=True, kw_only=True):
-    """How the requests of a trial met its fault."""
+    """What happened when the requests of a trial were sent, and whether its fault struck."""
 
     key: str = ""
     """The ID of the first request."""
     reference_run_count: int = 0
-    """How many reference runs there were when it was sent."""
+    """How many reference runs had been taken when the first request was sent."""
     not_injected_reason: str = ""
     """Why the fault or the race did not happen; empty if it did."""
     is_serialized: bool = False
@@ -453,14 +481,14 @@ class Injection(FrozenRecord, frozen=True, kw_only=True):
 
 
 class FirstAttempt(FrozenRecord, frozen=True, kw_only=True):
-    """What a request that the fault has broken had left, before the client sent it again."""
+    """The state after the fault had broken a request, and before the client sent that request again."""
 
     changes: list[Change] | None = None
-    """None without a retry, or if the changes could not be read or were not yet decided."""
+    """The changes until then. It is None without a retry, or if they could not be read or were not yet decided."""
 
 
 class Observation(FrozenRecord, frozen=True, kw_only=True):
-    """What the requests of a trial have got and changed, as of one reading."""
+    """The answers and the changes of a trial's requests, at the time of one reading."""
 
     answers: list[Answer] = []
     """The answer to each request that was sent, the retries included."""
@@ -473,17 +501,17 @@ class Observation(FrozenRecord, frozen=True, kw_only=True):
 
 
 class Waiting(FrozenRecord, frozen=True, kw_only=True):
-    """How the wait for late work has ended."""
+    """How the wait for late work has ended. Late work is what the application does after it has answered."""
 
     pending: str = ""
-    """Why work might still have come."""
+    """Why more work might still have come when the wait ended, or ""."""
     is_cut_short: bool = False
-    """Whether the wait was short, because an earlier trial had waited for the same in vain."""
+    """Whether the wait was shortened, because an earlier trial had waited in vain for the same work."""
     in_doubt: InDoubt | None = None
     outage: Outage | None = None
-    """Set if the work came only after a restart."""
+    """The outage, if the work came only after a restart."""
     lacks_reference_for_leader: bool = False
-    """Whether another replica may have done the work than in any reference run. The trial is then repeated."""
+    """Whether the work may have been done by a replica that no reference run shows. The trial is then repeated."""
 
 
 class Stacks(FrozenRecord, frozen=True, kw_only=True):
@@ -497,9 +525,9 @@ class ScenarioResult(FrozenRecord, frozen=True, kw_only=True):
     """How the rest of the scenario went, after the request under test."""
 
     failure_output: list[str] | None = None
-    """Its last lines, if it failed although it passes without the fault."""
+    """The last lines of the scenario's output, if it failed although it passes without the fault."""
     has_timed_out: bool = False
-    """Whether its assertions could not count, because chaosctl kept an answer for longer than it waits."""
+    """Whether its assertions do not count, because chaosctl held an answer for longer than the scenario waits."""
     has_unfinished_answer: bool = False
     """Whether its failure does not count, because the answer had a status such as "confirming" in place of "paid"."""
     fails_if_repeated: bool = False
@@ -522,7 +550,7 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     fault: TrialTable
     """Its entry in `[[trials]]`, without `name` and `count`."""
     is_follow_up: bool = False
-    """Whether this is the second record of a failover: of one more request, after the replica has come back."""
+    """Whether this is the second record of a failover, which tests one more request after the replica is back."""
 
     injection: Injection = Injection()
     first_attempt: FirstAttempt = FirstAttempt()
@@ -532,7 +560,10 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
     scenario: ScenarioResult = ScenarioResult()
     recovery: RecoveryResult = RecoveryResult()
     later_run: ReferenceRun | None = None
-    """A run without a fault that differed after this trial. It may show damage, so it is no reference."""
+    """A run without a fault that followed this trial, and differed from the reference runs.
+
+    It may show damage that the trial has left, so no trial is compared with it.
+    """
 
     @property
     def answers(self) -> list[Answer]:
@@ -569,7 +600,7 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def is_cut_short(self) -> bool:
-        """Whether a wait was short, because an earlier trial had waited for the same in vain."""
+        """Whether any wait was shortened, because an earlier trial had waited in vain for the same thing."""
         if self.recovery.is_cut_short:
             return True
         if self.in_doubt:
@@ -580,7 +611,7 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def requests(self) -> list[str]:
-        """The names. In a race, the first is held."""
+        """The names of the trial's requests. In a race, the first request is held."""
         return self.fault.requests
 
     @property
@@ -593,9 +624,11 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def reset_for_stacks(self) -> ResetTrial | None:
-        """The trial that may make a program log where it sends the message of this one, if that is not known.
+        """An extra trial that finds the line of code which sends this trial's message, or None.
 
-        A race logs nothing, nor does a program that is killed. The crash of a server makes all its callers log.
+        The extra trial resets the connection at that message, so that the program may log a stack trace. It is not
+        needed if this trial has logged such a trace already. The traces of a race or a crash do not count: a race
+        causes no error, a killed program logs nothing, and the crash of a server makes all its callers log.
         """
         is_known = self.stacks.first_attempt and not self.race and not self.fault.is_crash
         if is_known or self.fault.trigger is None:
@@ -608,7 +641,10 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def active_failure(self) -> Failure | None:
-        """How the active replica fails. None for a standby and in a follow-up, where its message is only held."""
+        """How this trial makes the active replica fail, or None if it does not.
+
+        If a failover hits a standby, or is a follow-up, it only holds the message of the active replica.
+        """
         if isinstance(self.fault, FailoverTrial) and not (self.is_follow_up or self.fault.standby):
             return self.fault.by
         return None
@@ -623,7 +659,7 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def has_broken_something(self) -> bool:
-        """False if a message was only held or delayed, which justifies no retry."""
+        """Whether the fault may have broken something. A message that was only held or delayed justifies no retry."""
         return self.fault.may_break_something
 
 
@@ -645,7 +681,7 @@ class ReferenceRunEnded(RunnerEvent):
 
 
 class RestartObserved(RunnerEvent):
-    """A program was killed and started without any request. Many write something then."""
+    """A program was killed and restarted without any request, to learn what it writes when it starts."""
 
     service: str
     changes: list[Change]

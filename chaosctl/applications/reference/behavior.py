@@ -5,6 +5,9 @@
 Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
 programs and begins a new *series* of runs. A value counts as varying only if it varies within one series,
 or if it is the name of a process (`process_names.py`).
+
+A row is *foreign* if it carries the ID of an earlier request, and no ID of the requests under test. The *kind* of a
+change is its store, table and verb, such as ("table", "orders", "new"). `rows.py` explains cells and traits.
 """
 
 from collections import Counter, defaultdict
@@ -39,7 +42,7 @@ def bare_name(table: str) -> str:
 
 
 def is_among(table: str, names: Collection[str]) -> bool:
-    """Return whether one of these names, as messages have them, means this table or key.
+    """Return whether a table or Redis key is among `names`, which are spelled as in the application's messages.
 
     For example, the name "orders" means the table "db/public.orders", and "cart:*" means the key "cart:{id}".
     """
@@ -74,7 +77,7 @@ class ReferenceBehavior:
         self.warm_up = warm_up
         self.runs: list[ReferenceRun] = []
         self.trials: list[Trial] = []
-        """Trials are no reference. They only show which status values get replaced, and so mean "unfinished"."""
+        """The trials so far. They serve only to learn which status values get replaced, and so mean "unfinished"."""
         self.restarts: dict[str, list[Change]] = {}
         """What each program writes when it starts."""
         self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
@@ -126,6 +129,7 @@ class ReferenceBehavior:
         names = frozenset(requests)
         warm_up = self.warm_up
         records = (self.runs, warm_up.requests, warm_up.idle_changes, warm_up.idle_stamped, warm_up.process_names)
+        # The runner only adds to these lists, so their total length tells whether the cache is out of date.
         version = sum(len(each) for each in records)
         cached_version, scope = self._scopes.get(names, (None, None))
         if scope is None or cached_version != version:
@@ -136,7 +140,7 @@ class ReferenceBehavior:
     # What `expect.ignore` leaves out, and what `expect.matters` insists on.
 
     def ignoring(self, names: Sequence[str]) -> "ReferenceBehavior":
-        """Return the same records, as they are seen if `expect.ignore` has these names too."""
+        """Return a view that shares all records with this object, but acts as if `expect.ignore` also had `names`."""
         view = self._views.setdefault(
             tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names], self._matters)
         )
@@ -149,13 +153,17 @@ class ReferenceBehavior:
     def is_ignored(self, name: str) -> bool:
         """Return whether `expect.ignore` covers a table, a column or a path such as "orders.doc.tags"."""
         name = name.replace("[]", "")
-        if name.endswith(ENTRIES):  # This cell mixes all paths of its column, so one ignored path spoils it.
+        # The "(entries)" cell has checksums over all paths of its column. So it is ignored if any of those paths is.
+        if name.endswith(ENTRIES):
             column = name.removesuffix(ENTRIES)
             return self.is_ignored(column) or self._has_ignored_path(column)
         return any(covers(pattern, name) for pattern in self._ignore)
 
     def matters(self, name: str, *, by_name: bool) -> bool:
-        """Return whether `expect.matters` covers a name or spells out a part of it. `by_name` leaves out a bare "*"."""
+        """Return whether `expect.matters` covers a name, or lists a column or field inside it.
+
+        With `by_name`, the pattern "*" does not count, so the user must have been more specific.
+        """
         patterns = set(self._matters) - {"*"} if by_name else self._matters
         return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in patterns)
 
@@ -175,6 +183,7 @@ class ReferenceBehavior:
         return kept
 
     def _has_ignored_path(self, column: str) -> bool:
+        """Return whether `expect.ignore` has a path within this column, such as "orders.doc.tags" in "orders.doc"."""
         for pattern in self._ignore:
             parts = pattern.split(".")
             for length in range(1, len(parts) + 1):
@@ -183,6 +192,7 @@ class ReferenceBehavior:
         return False
 
     def _ignores_trait(self, table: str, name: str) -> bool:
+        """Return whether a trait, such as "order in doc", is about a column of which any part is ignored."""
         for prefix in Trait:
             if name.startswith(prefix):
                 return self.is_ignored(f"{table}.{name.removeprefix(prefix)}{ENTRIES}")
@@ -208,7 +218,10 @@ class RequestScope:
         """The tables that these requests change."""
         self._kinds_of_requests = kinds_of(_changes_of(reference.runs))
         self._shared_kinds: set[Kind] = set()
-        """If every reference run changes a row of an earlier request, all requests share that row."""
+        """The kinds of foreign changes that every reference run of one of these requests has.
+
+        Such a row is shared by all requests, so a change to it counts as the request's own work.
+        """
         self._harmless_foreign_changes = _foreign(changes)
         """The changes to rows of earlier requests that were seen without a fault."""
         for name in {run.requests[0] for run in reference.runs} | requests:
@@ -220,7 +233,7 @@ class RequestScope:
     def comparison(self, race: str | None = None) -> DataComparison:
         """Return how changes are compared, as inferred from the runs of single requests and those for this race.
 
-        Runs for other races do not count: if a bug shows in one by chance, it must not hide that bug in all trials.
+        Runs for other races do not count: if such a run showed a bug by chance, it would hide that bug in all trials.
         """
         if race not in self._comparisons:
             names = ProcessNames(self._reference.process_names(), self._reference.runs)
@@ -228,6 +241,10 @@ class RequestScope:
         return self._comparisons[race]
 
     def _series(self, race: str | None) -> list[Series]:
+        """Return the `own` changes of the valid reference runs, grouped into series.
+
+        The runs of one series have sent the same requests for the same kind of race, with no restart in between.
+        """
         by_requests: defaultdict[object, list[Series]] = defaultdict(list)
         for run in self._runs:
             if run.race not in (None, race):
@@ -255,7 +272,7 @@ class RequestScope:
         return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
 
     def of_others(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes to rows of earlier requests that nothing explains."""
+        """Return the changes to rows of earlier requests, except for noise and keys that expire or are evicted."""
         rows = [row for row in self._without_noise(changes) if self._belongs_to_others(row)]
         unexplained = []
         for row in self.comparison().without_clock(rows):
@@ -283,6 +300,7 @@ class RequestScope:
         return [change for change in kept if not (change.has_only_traits or self.why_left_out(change))]
 
     def _happens_when_idle(self, change: Change) -> bool:
+        """Return whether the application makes changes like this one even without any request."""
         idle_changes = self._warm_up.idle_changes
         has_request_id = change.is_foreign or (change.has_own_id and change.verb == "new")
         if has_request_id:  # Such a row is no heartbeat, unless the idle application writes rows with IDs too.
@@ -290,7 +308,10 @@ class RequestScope:
         return _resembles(change, idle_changes) or self._is_first_heartbeat(change)
 
     def _is_first_heartbeat(self, change: Change) -> bool:
-        """Return whether a new process has added its row to a table in which the idle application updates one."""
+        """Return whether a new row looks like the first heartbeat of a new process.
+
+        It does if the idle application updates rows of that table, and no reference run adds any.
+        """
         if change.verb != "new" or kind_of(change) in self._kinds_of_requests:
             return False
         heartbeats = kinds_of(each for each in self._warm_up.idle_changes if not each.is_foreign)
@@ -332,7 +353,11 @@ class RequestScope:
         return written.intersection(self._warm_up.polled)
 
     def is_cache(self, change: Change) -> bool:
-        """Return whether a Redis key is a cache: a read-only request fills it from a table, or it is only read."""
+        """Return whether a change is to a Redis key that only caches data from the tables.
+
+        There are two signs of a cache. Either a safe request, such as a GET, reads and writes the key and also reads a
+        table. Or the key expires, and requests read it but never write it.
+        """
         requests, tables = self._warm_up.requests, self._warm_up.tables
         if change.store != "redis" or not tables:
             return False
@@ -348,7 +373,8 @@ class RequestScope:
         """Return whether a Redis key may belong to a job queue, such as that of Celery."""
         if change.store != "redis" or "{id}" in change.table:
             return False
-        # A queue library also has keys that no request uses, and results or heartbeats that expire.
+        # Besides its queues, a queue library keeps internal keys: some that no request uses, and results or heartbeats
+        # that expire. A key like that counts as part of the queue if the application has any queue in Redis.
         roles = self._roles_by_key.get(change.table, set())
         may_be_internal = not roles or (change.expires and "worker" in roles)
         if may_be_internal:
@@ -361,7 +387,7 @@ class RequestScope:
 
     @cached_property
     def _roles_by_key(self) -> dict[str, set[str]]:
-        """The roles of the programs that use each key."""
+        """The roles, such as "api" and "worker", of the programs that use each Redis key."""
         roles = defaultdict(set)
         for message in self._non_sql_messages:
             for key in (*message.reads, *message.writes):
@@ -370,7 +396,11 @@ class RequestScope:
 
     @cached_property
     def _queue_keys(self) -> set[str]:
-        """The keys at which work is handed on, and those that a script or a worker writes in one step with them."""
+        """The Redis keys that make up the application's job queues.
+
+        We start from the keys that are polled, or that programs of different roles use, because work is handed on
+        there. Then we add every key that a Redis script or a worker writes in one message with a key found so far.
+        """
         polled = self._warm_up.polled if self._warm_up.has_worker else self.queues
         keys = {key for key, roles in self._roles_by_key.items() if key in polled or len(roles) > 1}
         while linked := self._written_together_with(keys) - keys:
@@ -407,7 +437,7 @@ def _foreign(changes: Iterable[Change]) -> list[Change]:
 
 
 def _foreign_changes(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
-    """Return the kinds of changes to rows of earlier requests that every run has, and the other such changes."""
+    """Split the foreign changes of these runs: return the kinds that every run has, and the changes of other kinds."""
     if not runs:
         return set(), []
     rows_by_run = [_foreign(run.changes) for run in runs]
@@ -417,7 +447,7 @@ def _foreign_changes(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]
 
 
 def _resembles(change: Change, others: Iterable[Change]) -> bool:
-    """Return whether the others have changes of its kind: for an update, in all of its columns."""
+    """Return whether `others` has changes of the same kind. For an update, they must also cover all its columns."""
     alike = [each for each in others if kind_of(each) == kind_of(change)]
     if not alike:
         return False

@@ -1,8 +1,9 @@
 """Which changes does a trial have that a reference run lacks, and the other way round?
 
-Even without a fault, no two requests write the same values. So each column is compared by the most exact projection on
-which all reference runs agree (`projections.py`). If `stock.count` went from 10 to 8 in one run and from 8 to 6 in the
-next, they agree on the difference, and a trial must lower it by 2 as well.
+Even without a fault, no two requests write the same values. So each column is compared by the most exact *projection*
+on which all reference runs agree. A projection keeps one aspect of a value, such as by how much it has moved
+(`projections.py`). If `stock.count` went from 10 to 8 in one run and from 8 to 6 in the next,
+the runs agree on the difference, and a trial must lower it by 2 as well.
 
 If the reference runs do not even agree on the number of rows in a table, those rows are not compared here.
 """
@@ -21,7 +22,7 @@ from chaosctl.applications.reference.projections import PRESENCE, Pair, Projecti
 from chaosctl.applications.reference.rows import ENTRIES
 
 MAX_CACHED_ROWS = 512
-"""One verdict looks at each row dozens of times."""
+"""How many projected rows are cached. The cache pays off because one verdict looks at each row dozens of times."""
 
 Kind = tuple[Store, str, str]
 """The store, the table and the verb of a change, such as ("table", "orders", "new")."""
@@ -30,7 +31,7 @@ Signature = tuple[Kind, frozenset[tuple[str, object]]]
 """The kind and the projected cells of a change. Two changes count as the same if their signatures are equal."""
 
 Series = list[list[Change]]
-"""The changes of each reference run that sent the same requests, since the programs were last repaired."""
+"""One list of changes for each reference run that sent the same requests, with no restart of the programs between."""
 
 ABSENT = object()
 """Stands for a cell that a change does not have. None would not do, because it means NULL."""
@@ -91,7 +92,8 @@ class DataComparison:
 
     def __init__(self, all_series: Sequence[Series], process_names: ProcessNames) -> None:
         self._process_names = process_names
-        # The first pass finds the times that requests move on purpose, so that the second can drop all other times.
+        # We group the runs twice. With all their cells, they show which times a request moves on purpose.
+        # `without_clock` needs that knowledge, and then gives us the runs without the times that only follow the clock.
         self._series = [[by_kind(run) for run in series] for series in all_series]
         self._times_with_fixed_step = {column for column in self._columns() if self._has_fixed_step(*column)}
         self._series = [[by_kind(self.without_clock(run)) for run in series] for series in all_series]
@@ -102,7 +104,7 @@ class DataComparison:
             if not self._runs_agree(kind, len):
                 self.varying_counts[kind] = [len(rows) for rows in self.rows_by_run(kind)]
         self.projections = {column: self._best_projection(*column) for column in self._columns()}
-        """By kind and path. None for a path that only some reference runs change, and that is not compared."""
+        """How to compare each kind and path. None means "not at all", for a path that only some runs change."""
         self._cached_project = lru_cache(MAX_CACHED_ROWS)(self._project)
 
     # Comparing.
@@ -111,7 +113,10 @@ class DataComparison:
         return Mismatch(surplus=self.subtract(actual, expected), missing=self.subtract(expected, actual))
 
     def subtract(self, changes: Sequence[Change], others: Sequence[Change]) -> list[Change]:
-        """Return the changes that are left if each of the others takes away one with the same signature."""
+        """Return the comparable `changes` that have no match in `others`.
+
+        Two changes match if their signatures are equal, and each change in `others` can be matched only once.
+        """
         unmatched = Counter(self.signature(other) for other in self.without_clock(others))
         left = []
         for change in self.comparable(changes):
@@ -126,7 +131,7 @@ class DataComparison:
         return kind_of(change), frozenset(self.project(change).items())
 
     def project(self, change: Change) -> dict[str, object]:
-        """Return the cells of a change as they are compared, such as {"count": Step(-2)} for a count of 10 -> 8."""
+        """Return the cells of a change as they are compared, such as {"count": Delta(-2)} for a count of 10 -> 8."""
         return self._cached_project(kind_of(change), tuple(change.cells.items())).copy()
 
     def different_paths(self, actual: Change, expected: Change) -> list[str]:
@@ -134,7 +139,11 @@ class DataComparison:
         return [path for path in ours | theirs if ours.get(path, ABSENT) != theirs.get(path, ABSENT)]
 
     def comparable(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes without those whose number varies, and without updates of which no cell is compared."""
+        """Return the changes that can be compared.
+
+        That leaves out the kinds whose number of rows varies between reference runs, and the updates in which no cell
+        is compared.
+        """
         steady = [change for change in self.without_clock(changes) if kind_of(change) not in self.varying_counts]
         return [change for change in steady if change.verb != "changed" or self.project(change)]
 
@@ -162,6 +171,8 @@ class DataComparison:
         projected = {}
         for path, (old, new) in pairs:
             known_path = self._known_path(kind, path)
+            # A path that no reference run has changed has no projection. We keep its presence, so that it shows as a
+            # difference, unless the update only replaces the name of a process.
             if_unknown = None if self._process_names.is_renaming(table, known_path, old, new) else PRESENCE
             if projection := self.projections.get((kind, known_path), if_unknown):
                 projected[known_path] = projection.apply(old, new)

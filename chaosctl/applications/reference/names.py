@@ -1,8 +1,10 @@
-"""Where do rows differ, in the words of `matters`, `ignore` and `accept`?
+"""Names the places in which the rows of a trial differ from those of a reference run.
 
-orders            There are too many or too few rows, calls or keys.
-users.balance     A column has another value, or its update is missing or extra.
-jobs.meta.tries   The same for a field within JSON.
+The user writes the same names in `expect.matters`, `expect.ignore` and `expect.accept`. They have three forms:
+
+    orders            There are too many or too few rows, calls or keys.
+    users.balance     A column has another value, or its update is missing or extra.
+    jobs.meta.tries   The same for a field within JSON.
 """
 
 from collections.abc import Iterable, Iterator
@@ -12,7 +14,7 @@ from chaosctl.applications.reference.comparison import DataComparison, Mismatch,
 from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, LENGTH, without_items
 
 MAX_CANDIDATES = 30
-"""An expected row is compared with at most so many rows of the trial, to avoid quadratic time."""
+"""How many rows are tried in the search for the most similar row. The limit avoids quadratic time."""
 
 
 def differing_names(mismatch: Mismatch, comparison: DataComparison) -> list[str]:
@@ -21,7 +23,7 @@ def differing_names(mismatch: Mismatch, comparison: DataComparison) -> list[str]
 
 
 def rows_that_differ_in(names: list[str], mismatch: Mismatch, comparison: DataComparison) -> Mismatch:
-    """Return the part of a mismatch that shows these names."""
+    """Return the mismatch with only the rows that differ in one of these tables, columns or fields."""
     other_rows: list[Change] = []
     for rows, differing in _differences(mismatch, comparison):
         if not any(is_inside(name, names) for name in differing):
@@ -30,7 +32,10 @@ def rows_that_differ_in(names: list[str], mismatch: Mismatch, comparison: DataCo
 
 
 def name_of(row: Change, path: str) -> str:
-    """Return the name of a cell. The label of a call and the value of a Redis key stand for the whole."""
+    """Return the name of the cell at a path, such as "users.balance".
+
+    The label of a call and the value of a Redis key have no name of their own, so they get that of the stub or key.
+    """
     path = path.removesuffix(ENTRIES).removesuffix(LENGTH).replace("[]", "")
     is_redis_value = row.store == "redis" and path == "value"
     if path == CALL_LABEL or is_redis_value:
@@ -39,7 +44,7 @@ def name_of(row: Change, path: str) -> str:
 
 
 def is_inside(name: str, others: Iterable[str]) -> bool:
-    """Return whether a name is one of the others, or a column or field of one."""
+    """Return whether a name is in `others` or lies inside a name there, as "users.balance" lies inside "users"."""
     return any(name == other or name.startswith(f"{other}.") for other in others)
 
 
@@ -50,7 +55,12 @@ def outermost(names: Iterable[str]) -> list[str]:
 
 
 def _differences(mismatch: Mismatch, comparison: DataComparison) -> Iterator[tuple[list[Change], list[str]]]:
-    """Yield each row, together with the most similar one of the other side if one is left, and what differs."""
+    """Yield each difference of a mismatch, as the rows that show it and the names in which they differ.
+
+    A wrong value appears in a mismatch twice: as a surplus row, and as a missing row of the same kind. So we pair each
+    row with the most similar row of the other side, and name the cells in which the two differ. A row without a partner
+    is yielded alone, with its columns if it is an update, and otherwise with its table.
+    """
     surplus, missing = by_kind(mismatch.surplus), by_kind(mismatch.missing)
     for kind in kinds_of(mismatch.changes):
         fewer, more = sorted((missing[kind], surplus[kind]), key=len)
@@ -68,7 +78,10 @@ def _differences(mismatch: Mismatch, comparison: DataComparison) -> Iterator[tup
 
 
 def _names_of(row: Change, paths: list[str]) -> list[str]:
-    """Return the names of these cells, or without any the table. A checksum counts only if nothing else differs."""
+    """Return the names of the cells at these paths, or the name of the table if there are no paths.
+
+    The "(entries)" cell has checksums over a whole column, so it is named only if no more precise path differs.
+    """
     if not paths:
         return [row.table]
     without_checksums = [path for path in without_items(paths) if not path.endswith(ENTRIES)]

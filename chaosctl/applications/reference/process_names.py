@@ -1,7 +1,8 @@
 """Which words in a row only name the process that wrote it?
 
-Such a word looks constant until a crash trial starts a new process. It is told from lasting harm by what restarts do
-to it, and never by the name of its column (`execution/more_references.py` makes these runs):
+A word such as the worker ID "w17" looks constant until a crash trial starts a new process. It then differs from the
+reference runs, just as a value that the crash has harmed would. We tell the two apart by what further restarts do to
+the word, and never by the name of its column (`execution/more_references.py` makes these runs):
 
                         warm-up          a restart    another restart
     a process name      w17  w17  w17    w42          w58  w58
@@ -19,7 +20,10 @@ from chaosctl.applications.records.trials import Cell, ProcessName, ReferenceRun
 
 
 class ProcessNames:
-    """What the processes of one instance are called, and where. Any other value in the same column stays compared."""
+    """The names of the processes of one instance, and the cells in which they appear.
+
+    Only these words are left out of the comparison. Any other value in the same column is still compared.
+    """
 
     def __init__(self, names: Iterable[ProcessName], runs: Sequence[ReferenceRun]) -> None:
         self.words: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
@@ -34,7 +38,8 @@ class ProcessNames:
     def is_renaming(self, table: str, path: str, old: Cell, new: Cell) -> bool:
         """Return whether an update only replaces the name of a process.
 
-        No reference run shows such an update if one process has written the row before, and writes its name again.
+        The reference runs may lack such an update. There, the same process overwrites its own name, which changes
+        nothing. The update shows only when a new process writes the row.
         """
         positions = self._positions.get((table, path))
         if not (positions and old and new):
@@ -65,7 +70,8 @@ def proven_names(runs: Sequence[ReferenceRun]) -> Iterator[ProcessName]:
 def written_words(old: Cell, new: Cell) -> list[str]:
     """Return the words of a cell that could be a name.
 
-    Of a number that replaces another, that is the step. A stock level drifts between restarts too, but its step stays.
+    If a number replaces another number, the only word is their difference. Otherwise a stock level could be taken for
+    a name, because it also has a new value after each restart. Its difference stays the same.
     """
     if isinstance(old, float) and isinstance(new, float):
         return [f"{new - old:+.6f}"]
@@ -73,13 +79,14 @@ def written_words(old: Cell, new: Cell) -> list[str]:
 
 
 def _is_new_each_time(usual: set[str], first: set[str], second: set[str]) -> bool:
-    """Return whether both restarts were followed by words, and only by words that had not been seen before."""
+    """Return whether the runs after the `first` and the `second` restart each wrote words, all of them new."""
     if not first or not second:
         return False
     return first.isdisjoint(usual) and second.isdisjoint(usual | first)
 
 
 def _words_by_position(run: ReferenceRun) -> defaultdict[ProcessName, set[str]]:
+    """Return the words that a run has written, by their place. Each key is only a candidate for a process name."""
     words = defaultdict(set)
     for change in run.changes:
         for path, (old, new) in change.cells.items():

@@ -28,11 +28,17 @@ Pair = tuple[Cell, Cell]
 """The old and the new value of a cell."""
 
 LONG_STEP_S = 1800
-"""A time that follows the clock, such as a sliding expiry, moves by less between two requests."""
+"""A time that moves by this much was moved on purpose.
+
+A time that only follows the clock, such as a sliding expiry, moves by less between two requests.
+"""
 
 
 class Projection(NamedTuple):
-    """A way to compare. One that is not `is_exact` leaves a part of the value out."""
+    """A way to compare a cell. `apply` takes its old and its new value, and returns the part that must be equal.
+
+    A projection that is not `is_exact` leaves a part of the value out.
+    """
 
     apply: Callable[[Cell, Cell], object]
     is_exact: bool = False
@@ -50,7 +56,7 @@ PRESENCE = Projection(lambda _old, new: new is not None)
 def projections_for(cells_by_run: Sequence[Sequence[Pair]], process_names: Collection[str]) -> Iterator[Projection]:
     """Yield the projections for a path that has these cells in each reference run, the most exact first.
 
-    None of them keeps one of the `process_names`, even if all runs have it, because the next restart changes it.
+    No projection keeps a word of `process_names`, even if all runs have that word, because a restart changes it.
     """
     pairs = list(chain.from_iterable(cells_by_run))
     times = _KnownTimes(cells_by_run)
@@ -67,6 +73,7 @@ def projections_for(cells_by_run: Sequence[Sequence[Pair]], process_names: Colle
 
 
 def _text_projections(cells_by_run: Sequence[Sequence[Pair]], process_names: Collection[str]) -> Iterator[Projection]:
+    """Yield the projections for a text that varies: by the words that every run adds, by its growth, or by both."""
     words_by_run = [_all_added_words(cells) for cells in cells_by_run if cells]
     constant_words = frozenset(set.intersection(*words_by_run)).difference(process_names)
 
@@ -76,7 +83,8 @@ def _text_projections(cells_by_run: Sequence[Sequence[Pair]], process_names: Col
     def by_words(old: Cell, new: Cell) -> object:
         return bool(new), constant_words.intersection(_added_words(old, new))
 
-    # A text that replaces the old one, such as another name, may have any number of words.
+    # If the text is always replaced as a whole, as a name is, the new text may have any number of words. So we do not
+    # demand the same growth on top of the same words.
     is_always_replaced = all(_is_replaced(old, new) for old, new in chain.from_iterable(cells_by_run))
     if not is_always_replaced:
         yield Projection(by_growth_and_words)
@@ -90,7 +98,10 @@ def step_s(old: Cell, new: Cell) -> float | None:
 
 
 def short_step_s(old: Cell, new: Cell) -> float | None:
-    """Return the step of a time if the clock alone could explain it, and otherwise None."""
+    """Return by how much a time has moved if the passing of time alone could explain that, and otherwise None.
+
+    It cannot explain a long step, a jump from the past far into the future, or a step between two full minutes.
+    """
     if not (isinstance(old, Moment) and isinstance(new, Moment)):
         return None
     step = step_s(old, new)
@@ -113,6 +124,8 @@ def _fixed_times(cells_by_run: Sequence[Sequence[Pair]]) -> set[float]:
         distances_s = [run[at_s].ahead_s for run in (first, *others)]
         is_now = abs(first[at_s].ahead_s) <= TOLERANCE_S
         has_clock_moved = max(distances_s) - min(distances_s) > 2
+        # Runs that follow each other quickly may write the same "in one hour" by chance. So an equal time counts as
+        # fixed only if the runs began seconds apart, or if it is a full minute.
         if not is_now and (has_clock_moved or _is_on_the_minute(first[at_s])):
             fixed.add(at_s)
     return fixed
@@ -128,7 +141,11 @@ def _is_on_the_minute(*cells: Cell) -> bool:
 
 
 class _KnownTimes:
-    """The two exact projections. They round a time to a near one of the reference runs, because no two are equal."""
+    """The projections by difference and by value, which need to know the times in the reference runs.
+
+    Two requests hardly ever write exactly the same time. So if a time or a step is close to one that a reference run
+    has, these projections return the value of the reference run, and the two compare as equal.
+    """
 
     def __init__(self, cells_by_run: Sequence[Sequence[Pair]]) -> None:
         pairs = list(chain.from_iterable(cells_by_run))
@@ -181,7 +198,10 @@ def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
 
 
 def _by_months(old: Cell, new: Cell) -> int | None:
-    """Return the step of a time if that is a whole number of months, which differ in their length."""
+    """Return by how many calendar months a time has moved, or None if that is no whole number.
+
+    Months differ in length, so such a step cannot be compared in seconds.
+    """
     if not (isinstance(old, Moment) and isinstance(new, Moment)):
         return None
     try:
@@ -196,7 +216,10 @@ def _by_months(old: Cell, new: Cell) -> int | None:
 
 
 def _by_growth(old: Cell, new: Cell) -> object:
-    """Return how many words a text has gained. A new text only has to be there, since a token has any length."""
+    """Return how many words a text has gained.
+
+    If there was no text before, return only whether there is one now, because a random token may have any length.
+    """
     if isinstance(old, str) and isinstance(new, str):
         return "words", len(WORD.findall(new)) - len(WORD.findall(old))  # A bare 0 would equal False.
     return bool(new)

@@ -42,19 +42,24 @@ ENTRIES = ".(entries)"
 
 NEW_ROW = "<new row>"
 ROW_REFERENCE = re.compile(rf"{NEW_ROW}|<row -?\d+>")
-"""A foreign key is a text, so that nobody takes it for a counter."""
+"""Matches the text that replaces a foreign key in a cell. As a number, the key would be compared like a counter."""
 
 TOLERANCE_S = 300
-"""Two requests have written the same time if it is equally far ahead, within this. A trial may take that long."""
+"""By how much two times may differ and still count as equal, each measured from the start of its own request.
+
+The tolerance is so wide because a trial may take that long.
+"""
 
 MIN_STEP_S = 10
-"""A time that moves by less has not changed. Whether it moves at all may depend on the tick of a second."""
+"""A time that moves by less counts as unchanged, because whether it moves may depend on the tick of a second."""
 
 DAY_S = 86400
 YEAR_S = 366 * DAY_S
 MAX_DEPTH = 12
 MAX_WORDS = 200
+"""How many words of a text get a digest of their own in `redaction.py`. The rest share a single digest."""
 MAX_PAIRS = 40_000
+"""With more combinations of old and new rows than this, `Flattener.paired` pairs none of them."""
 
 _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
@@ -62,16 +67,21 @@ _DAY = re.compile(r"\d{4}-\d\d-\d\d")
 _AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,30}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
 WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
-"""Any other key of a JSON object is data, such as an ID."""
+"""Matches a key of a JSON object that looks like the name of a field. Any other key is data, such as an ID."""
 
 Row = Mapping[str, object]
 _Leaves = dict[str, list[Cell]]
+"""The plain values in a row, by path. A path has several values if it leads through an array, for example."""
 _Entry = tuple[tuple[str, ...], float]
-"""The text and the IDs of an entry, and its amount: 3 for {"u7f3...": 3}, and 1 for anything but such a number."""
+"""An item of an array, or a member of a JSON object whose key is data, as ((text, *ids), amount).
+
+The text and the request IDs identify the entry. If a member's value is a number, that is its amount, so {"u7f3...": 3}
+has the amount 3. Every other entry has the amount 1.
+"""
 
 
 class Trait(StrEnum):
-    """The start of a trait's name. A column or a field of the request follows."""
+    """The prefixes of the names of traits. A column or a field of the request follows, as in "order in doc.tags"."""
 
     KEY = "primary key"
     NAMED = "value from the request's "
@@ -82,19 +92,22 @@ class Trait(StrEnum):
 
 @dataclass(frozen=True)
 class Flattener:
-    """Makes the changes of one trial or reference run."""
+    """Turns the rows of one trial or reference run into `Change` records."""
 
     own_ids: Collection[str]
     """The IDs of the requests under test."""
     all_ids: Collection[str]
-    """Those of all requests so far."""
+    """The IDs of all requests so far."""
     now_s: float
     """When the requests under test began, in seconds since 1970."""
     unsettled_ids: Collection[str] = ()
     """The IDs of earlier requests whose work may still come."""
 
     def change(self, store: Store, table: str, old: Row | None, new: Row | None) -> Change | None:
-        """Return how a row has changed, or None if only the clock has."""
+        """Return how a row has changed, or None if nothing differs except for times such as `updated_at`.
+
+        `old` is None for a new row, and `new` is None for a row that is gone.
+        """
         verb = _verb_for(old, new)
         cells: dict[str, tuple[Cell, Cell]] = {}
         traits: dict[str, str] = {}
@@ -104,7 +117,8 @@ class Flattener:
             traits = dict(self._new_traits(before, new))
         if verb == "changed" and not (cells or traits):
             return None
-        if old and store == "table":  # A Redis key needs none, because its name tells which one it is.
+        # The old values tell which row of a table was hit. A Redis key does not need them, because its name tells.
+        if old and store == "table":
             traits |= self._old_traits(old, cells)
         ids = set(self._ids_in((old, new)))
         has_own_id = not ids.isdisjoint(self.own_ids)
@@ -124,7 +138,9 @@ class Flattener:
         """Return the row for one more ID in the list of a declared effect."""
         change = self.change("effect", name, None, {"id": listed_id})
         assert change, "a new row is a change"
-        if change.has_own_id:  # Both users of a race become "<id>", which would hide that one has got both effects.
+        # The IDs of both users of a race become "<id>", which would hide that one user has got both effects. So we add
+        # a digest of the real ID.
+        if change.has_own_id:
             change.cells["owner"] = None, blake2b(listed_id.encode(errors="replace"), digest_size=16).hexdigest()
         return change
 
@@ -143,7 +159,7 @@ class Flattener:
         return pairs
 
     def _likely_pairs(self, gone: Sequence[Row], new: Sequence[Row]) -> list[tuple[int, int]]:
-        """Return the indexes of each two rows that may be versions of one, the most similar first."""
+        """Return the indexes in `gone` and `new` of rows that may be versions of one row, the most similar first."""
         if len(gone) * len(new) > MAX_PAIRS:
             return []
         ids_of_gone = [set(self._ids_in(row)) for row in gone]
@@ -158,7 +174,7 @@ class Flattener:
         return sorted(similarity, key=lambda pair: similarity[pair], reverse=True)
 
     def cells(self, row: Row) -> dict[str, Cell]:
-        """Return the values by path. Those of an array are sorted, because a race may change their order."""
+        """Return a row's values by path. The items of an array are sorted, because a race may change their order."""
         return _as_cells(self._leaves_by_path(row))
 
     def without_ids(self, text: str, symbol: str = ID) -> str:
@@ -174,7 +190,8 @@ class Flattener:
     def _old_traits(self, old: Row, cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, str]]:
         """Yield the old values of a row, because they tell which row an update or a delete has hit."""
         for column, value in old.items():
-            if not (column in cells and isinstance(value, int | float)):  # A counter may start anywhere.
+            # A number that has changed is left out, because a counter may have another old value in every run.
+            if not (column in cells and isinstance(value, int | float)):
                 yield Trait.OLD + column, self._text(value)
 
     def _new_traits(self, old: Row, new: Row) -> Iterator[tuple[str, str]]:
@@ -208,7 +225,12 @@ class Flattener:
         return [cell.at_s for cell in cells if isinstance(cell, Moment) and abs(cell.ahead_s) > TOLERANCE_S]
 
     def _changed_cells(self, old: Row, new: Row) -> dict[str, tuple[Cell, Cell]]:
-        """Return the old and the new value at each path that differs."""
+        """Return the old and the new value at each path that differs.
+
+        The plain differences come first. We then add the steps of amounts in texts, reduce each collection to the items
+        that it has lost and gained, and add the checksums of entries. Last come the columns whose change flattening has
+        hidden.
+        """
         old_leaves, new_leaves = self._leaves_by_path(old), self._leaves_by_path(new)
         before, after = _as_cells(old_leaves), _as_cells(new_leaves)
         pairs = {path: (before.get(path), after.get(path)) for path in before | after}
@@ -228,7 +250,10 @@ class Flattener:
         return (old is None) != (new is None) or self._ids_in(old) != self._ids_in(new)
 
     def _changed_entries(self, old: Row, new: Row) -> Iterator[tuple[str, tuple[Cell, Cell]]]:
-        """Yield the cell "(entries)" of each column: a checksum for each entry that has come, gone or changed."""
+        """Yield the cell "(entries)" of each column: a checksum for each entry that has come, gone or changed.
+
+        The old amount of each entry is subtracted from its new amount, so the entries that have stayed cancel out.
+        """
         for column, value in new.items():
             amounts_by_entry: defaultdict[tuple[str, ...], list[float]] = defaultdict(list)
             for entry, amount in self._entries(old.get(column), depth=0):
@@ -299,7 +324,8 @@ class Flattener:
                 at_s = value / units_per_second
                 if abs(at_s - self.now_s) < YEAR_S:
                     return self._moment(at_s)
-            if isinstance(value, float) or abs(value) < 2**53:  # A float would lose the last digits of a longer one.
+            # A longer integer becomes a text below, because a float would lose its last digits.
+            if isinstance(value, float) or abs(value) < 2**53:
                 return float(value)
         text = str(value)
         if _DATE.fullmatch(text) or _DAY.fullmatch(text):
@@ -313,7 +339,10 @@ class Flattener:
 
 
 def without_items(paths: Collection[str]) -> list[str]:
-    """Return the paths without the items of each array whose length is among them, since those differ anyway."""
+    """Return these differing paths, without those that only follow from the different length of an array.
+
+    For example, if "tags.length" differs, then "tags[]" and "tags.(entries)" differ anyway, and are left out.
+    """
     arrays = [path.removesuffix(LENGTH) for path in paths if path.endswith(LENGTH)]
     items = [f"{array}[]" for array in arrays]
     checksums = [f"{array.partition('.')[0]}{ENTRIES}" for array in arrays]
@@ -351,6 +380,7 @@ def _is_field(key: str) -> bool:
 
 
 def is_collection(path: str) -> bool:
+    """Return whether a path can have many values: it leads through an array, or an object whose keys are data."""
     return "[]" in path or ".*" in path
 
 
@@ -386,7 +416,8 @@ def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
     if isinstance(old, str) and isinstance(new, str) and old in new:
         words = WORD_WITH_SIGNS.findall(old)
         if len(words) > MAX_WORDS // 4:
-            ends = "".join(words[:3] + words[-3:])  # What is added may join the word beside it.
+            # We keep both ends, because the added text may merge with the first or the last word.
+            ends = "".join(words[:3] + words[-3:])
             return ends, new.replace(old, ends, 1)
     return old, new
 

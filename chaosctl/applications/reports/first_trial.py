@@ -1,4 +1,7 @@
-"""Chooses the request that the report of a run of trials draws. The core finds it as `FIRST_TRIAL_FLOW`."""
+"""Chooses the trial that a run's report draws as a sequence diagram.
+
+The core does not import this package, so it loads the function below through the name `FIRST_TRIAL_FLOW`.
+"""
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow
@@ -7,7 +10,7 @@ from chaosctl.applications.records.flow import trial_flow
 
 
 def first_trial_flow(recording: Recording) -> RequestFlow:
-    """Return the flow of the first trial that went wrong, or else of the very first."""
+    """Return the flow of the first trial that went wrong. If none did, return the flow of the run's first trial."""
     contract = recording.info.contract
     _oracle, judgements = judge_trials(recording, contract.ignored_changes, contract.mattering_changes)
     for position, judgement in enumerate(judgements):

@@ -4,8 +4,9 @@ A *suspect* is a trial that went wrong. Its instance has seen many other faults,
 So one suspect of each cause runs again on an instance that does nothing else, as its regression test would.
 No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
 
-A difference to review is repeated too, so that the answer `expect.matters` needs no new search. That happens
-after the plan, because it decides nothing yet, and only then is it known which trial shows each name best.
+A *difference to review* is a difference in data that neither `expect.matters` nor `expect.ignore` names. Its trial is
+repeated too, so that no new search is needed if the user then says that the data matters. These repetitions wait until
+the plan has run, because they decide nothing yet, and only then do we know which trial shows each difference best.
 """
 
 from chaosctl.applications.experiment.trials import TrialTable
@@ -22,7 +23,7 @@ MAX_SUSPECTS_PER_CAUSE = 2
 
 
 def repetition_of(trial: PlannedTrial) -> TrialTable:
-    """Return the table with which a suspect is repeated, on new servers and in its regression test."""
+    """Return the `[[trials]]` entry that repeats a suspect, both on new servers and in its regression test."""
     return trial.fault.model_copy(update={"count": TRIES})
 
 
@@ -41,7 +42,8 @@ class Confirmer:
     def waiting_suspects(self) -> list[str]:
         """Return the name of the next suspect for each cause that is neither confirmed nor given up.
 
-        The first suspect of a cause may be a poor one. So a better one still gets its turn, unless the bug is certain.
+        The first suspect of a cause may not go wrong again, or its symptom may have a `doubt`: a reason why it might
+        be no bug. The next suspect of that cause then gets its turn, up to MAX_SUSPECTS_PER_CAUSE.
         """
         repeated = self._pool.taken_trials(repeats=True)
         again = {trial.name: done.suspect for trial, done in self._pool.results(repeats=True) if done.suspect}
@@ -50,14 +52,18 @@ class Confirmer:
             confirmed = [again[each.name] for each in suspects if each.name in again]
             untried = [each for each in suspects[:MAX_SUSPECTS_PER_CAUSE] if each.name not in repeated]
             is_certain = any(not each.symptom.doubt for each in confirmed)
-            if confirmed:  # Only a suspect without a doubt could add to that.
+            # Once the cause is confirmed with a doubt, only a suspect that could prove the bug is worth repeating.
+            if confirmed:
                 untried = [each for each in untried if not (each.symptom.doubt or each.is_cut_short)]
             if untried and not is_certain:
                 waiting.append(untried[0].name)
         return waiting
 
     def waiting_reviews(self) -> list[str]:
-        """Return the name of the next trial for each difference to review that is neither confirmed nor given up."""
+        """Return the name of the next trial for each difference to review that is neither confirmed nor given up.
+
+        A difference is confirmed if the repetition has the same `choices`, which name the data that differs.
+        """
         repeated = self._pool.taken_trials(repeats=True)
         first_seen = [suspect for _, done in self._pool.results() for suspect in done.suspects]
         seen_again = [suspect for _, done in self._pool.results(repeats=True) for suspect in done.suspects]
@@ -71,15 +77,16 @@ class Confirmer:
         return waiting
 
     def is_due(self) -> bool:
-        """Return whether a suspect is being repeated, or can be."""
+        """Return whether a suspect is being repeated or is ready to be. The trials of the plan wait meanwhile."""
         if any(worker.trial for worker in self._pool.active(repeats=True)):
             return True
         return self._next_trial() is not None and not self._pool.has_given_up(repeats=True)
 
     def give_suspect(self) -> None:
-        """Give the next suspect to the worker if it is idle, or dismiss it if no more can come."""
+        """Give the next suspect to the repeating worker if it is idle. Dismiss that worker if no suspect can come."""
         trial = self._next_trial()
-        # An instance without a machine does not count, because it may be waiting for that of this worker.
+        # More suspects may come as long as a worker runs the plan. A worker that still waits for a machine of the
+        # cluster does not count, because it may be waiting for the very machine that the repeating worker occupies.
         may_more_come = any(worker.has_machine for worker in self._pool.active(repeats=False))
         for worker in self._pool.active(repeats=True):
             if trial and worker.is_idle:

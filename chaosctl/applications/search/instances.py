@@ -1,8 +1,11 @@
 """Starts the process of an instance (`instance.py`) on this machine, or as a job on a Dask cluster.
 
-Either way, its reports go to a listener, and the last is always `InstanceEnded`. On a cluster, the job passes the
-same lines on through two queues of the scheduler, and at the end the folder of the run. Each side gives up if
-the other is silent.
+Either way, the instance's reports go to a listener, and the last report is always `InstanceEnded`. A local process is
+killed if its *pulse* stops, which is the empty line that it writes every second.
+
+On a cluster, a Dask job starts the process on its worker, and relays orders and reports through two queues of the
+scheduler. At the end, the job sends the folder of the run as an archive. The search and the job exchange heartbeats,
+and each gives up if the other is silent. In this file, a *worker* is always a worker of Dask.
 """
 
 import asyncio
@@ -50,7 +53,7 @@ PENDING_POLL_S = 0.5
 
 MAX_MISSED_PULSES = 10
 MAX_PULSES_TO_START = 60
-"""Before its first pulse, an instance imports its modules."""
+"""How many pulses a new instance may miss. It gets more time, because it must first import its modules."""
 
 HEARTBEAT_S = 2.0
 MAX_SILENCE_S = 20.0
@@ -68,14 +71,17 @@ class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
 
     failure: Failed | None = None
     is_killed: bool = False
-    """Whether the failure says nothing about the application. A cluster returns no recording then."""
+    """Whether the process was killed or lost, so that the failure says nothing about the application.
+
+    A cluster returns no recording then.
+    """
     folder: str = ""
     archive: bytes = b""
-    """From a cluster: the content of that folder."""
+    """The run's folder as a tar archive, if the instance ran on a cluster."""
 
 
 Listener = Callable[[Report | InstanceEnded], None]
-"""Is called from another thread. The first report is `CurrentActivity`, as soon as the instance has a machine."""
+"""Receives the reports, in another thread. The first is `CurrentActivity`, as soon as the instance has a machine."""
 
 
 class Instance(Protocol):
@@ -84,7 +90,7 @@ class Instance(Protocol):
     def send(self, order: Order) -> None: ...
 
     def interrupt(self) -> None:
-        """Make it end now, with what it has recorded."""
+        """Make the instance end now, and keep what it has recorded."""
 
 
 def job_for(file: Path, overrides: list[str], **fields: Any) -> Job:
@@ -99,7 +105,7 @@ class LocalInstance:
 
     def __init__(self, job: Job, listener: Listener) -> None:
         command = python_command("chaosctl.applications.search.instance")
-        # In a session of its own, because a terminal's Ctrl-C is for the search.
+        # The process gets a session of its own, so that Ctrl-C in the terminal reaches only the search.
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         self._pulses_left = MAX_PULSES_TO_START
         self._is_frozen = False
@@ -112,7 +118,7 @@ class LocalInstance:
 
     def send(self, order: Order | Job) -> None:
         assert self._process.stdin, "it is a pipe"
-        with suppress(OSError, ValueError):  # It has ended, and `_listen` says so.
+        with suppress(OSError, ValueError):  # The process has ended, which `_listen` reports.
             self._process.stdin.write(encode(order) + b"\n")
             self._process.stdin.flush()
 
@@ -123,7 +129,8 @@ class LocalInstance:
             self._process.stdin.close()
 
     def _kill_if_frozen(self) -> None:
-        # It counts turns and reads no clock, because the search itself may have been stopped, as by Ctrl-Z.
+        # We count the turns of this loop instead of reading a clock. The search itself may have been stopped, as by
+        # Ctrl-Z, and that time must not count against the instance.
         while not (self._is_frozen or self._has_ended.wait(PULSE_S)):
             self._pulses_left -= 1
             if self._pulses_left <= 0 and self._process.poll() is None:
@@ -168,7 +175,7 @@ class Cluster:
         self._had_workers_s = time.monotonic()
 
     def close(self) -> None:
-        """Interrupt the jobs that are left. One that misses this ends when it notices the silence."""
+        """Interrupt the jobs that are left. A job that misses the order ends when our heartbeats stop."""
         for instance in self._instances:
             instance.interrupt()
         deadline_s = time.monotonic() + MAX_SILENCE_S
@@ -180,7 +187,7 @@ class Cluster:
         return int(sum(self.client.nthreads().values()))
 
     def is_deserted(self) -> bool:
-        """Return whether it has had no worker for so long that none will come."""
+        """Return whether the cluster has had no worker for so long that we stop waiting for one."""
         if self.thread_count():
             self._had_workers_s = time.monotonic()
         return time.monotonic() - self._had_workers_s > WORKER_TIMEOUT_S
@@ -196,7 +203,11 @@ class Cluster:
         return self._instances[-1]
 
     def run(self, job: Job, results: Path, name: str) -> Callable[[], Path]:
-        """Start a whole run. Return a function that waits for it, and returns its folder here or raises its error."""
+        """Start an ordinary run on the cluster, and return a function that waits for it.
+
+        That function returns the run's folder on this machine, or raises the run's error. If the run's worker is lost,
+        it starts the run again.
+        """
         reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
         self.start(job, reports.put)
 
@@ -240,7 +251,10 @@ def unpack(ended: InstanceEnded, results: Path, name: str) -> InstanceEnded:
 
 
 def _extract(tar: tarfile.TarFile, folder: Path) -> None:
-    """Write only folders and plain files, and none outside. Debian 12's Python lacks the filters of `extractall`."""
+    """Extract only folders and plain files, and raise ValueError for a path outside `folder`.
+
+    The filters of `extractall` could do this, but Debian 12's Python lacks them.
+    """
     for member in tar:
         path = (folder / member.name).resolve()
         if not path.is_relative_to(folder.resolve()):
@@ -284,7 +298,11 @@ class _RemoteInstance:
             listener(ended)
 
     def _pass_lines(self, channel: "_Channel", future: Any, listener: Listener) -> InstanceEnded:
-        """Return the last report, or raise an error that says why none will come. Dropping `future` cancels it."""
+        """Relay orders and reports until the job ends, and return its last report.
+
+        Raises ConnectionError if that report will never come. The job needs no explicit cancelling, because Dask
+        cancels it when the last reference to `future` is dropped.
+        """
         while True:
             was_done = future.done()
             for line in channel.get():
@@ -299,12 +317,16 @@ class _RemoteInstance:
                 raise ConnectionError("no worker is left")
             with suppress(queue.Empty):
                 channel.put(self._orders.get(timeout=POLL_S if channel.heard_s else PENDING_POLL_S))
-                if channel.heard_s is None:  # Only an interruption comes before the job has found a worker.
+                # If the job has not found a worker yet, this order can only be an interruption, so we are done.
+                if channel.heard_s is None:
                     return InstanceEnded()
 
 
 class _Channel:
-    """Two queues of the scheduler, with heartbeats from the first line that arrives."""
+    """One end of a two-way connection, made of two queues of the Dask scheduler.
+
+    Once the first line has arrived from the other end, `get` also sends heartbeats, so it must be called regularly.
+    """
 
     def __init__(self, client: Any, outgoing: str, incoming: str) -> None:
         from distributed import Queue  # noqa: PLC0415 - an optional dependency.
@@ -351,7 +373,7 @@ async def _check_on_worker(job: Job) -> str:
     """Return why this machine cannot run the job, or ""."""
     reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
     LocalInstance(replace(job, task="check"), reports.put)
-    ended = await asyncio.to_thread(_wait_for_end, reports)  # This is the worker's event loop.
+    ended = await asyncio.to_thread(_wait_for_end, reports)  # We must not block the worker's event loop.
     return ended.failure.error if ended.failure else ""
 
 
@@ -360,7 +382,8 @@ def _run_on_worker(name: str) -> None:
     from distributed import get_client  # noqa: PLC0415 - an optional dependency.
 
     with closing(_Channel(get_client(), f"{name}-reports", f"{name}-orders")) as channel:
-        # Dask repeats the job of a lost worker. The first line is gone then, and the search starts a new job instead.
+        # The first line in the channel is the `Job`. If a worker is lost, Dask calls this function again on another
+        # worker, but that line is gone by then. We do nothing in that case, because the search starts a new job itself.
         lines = channel.get()
         if len(lines) != 1 or not lines[0].startswith('{"type":"Job"'):
             return
@@ -379,7 +402,7 @@ def _run_on_worker(name: str) -> None:
 
 
 def _relay(job: Job, channel: _Channel) -> InstanceEnded:
-    """Run an instance for the other side of the channel. It has ended when this returns or raises."""
+    """Run an instance for the other end of the channel. The instance has ended when this function returns or raises."""
     reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
     instance = LocalInstance(job, reports.put)
     report = None

@@ -2,7 +2,7 @@
 
 Each instance has its own servers and data, but its programs may still use a fixed port or file. There are three signs:
 an instance reports it (`sharing.py`), a second instance does not start, or its warm-up differs from that of the first.
-The trials that may have been disturbed then wait again, and the search goes on with fewer instances.
+The trials that may have been disturbed are then run again, and the search goes on with fewer instances.
 """
 
 import time
@@ -36,12 +36,15 @@ class InterferenceGuard:
         return self._can_coexist or not is_any_starting
 
     def must_repeat_alone(self) -> bool:
-        """Return whether a shared file, or the failure of an earlier attempt, forbids others beside the repetitions."""
+        """Return whether suspects must be repeated while no other instance runs.
+
+        They must if instances share a file, or if an earlier instance that repeated suspects failed or was disturbed.
+        """
         repeaters = [worker for worker in self._pool.workers if worker.repeats]
         return bool(self._record.shared_file) or any(worker.failure or worker.is_disturbed for worker in repeaters)
 
     def may_start(self, *, repeats: bool) -> bool:
-        """Return whether a new instance may start beside those that are present."""
+        """Return whether a new instance may start beside the others. `repeats` says that it would repeat suspects."""
         others = self._pool.present()
         if not others:
             return True
@@ -61,7 +64,12 @@ class InterferenceGuard:
     # The three signs.
 
     def note_sharing(self, shares: Shares) -> None:
-        """React to a shared file or port. A file that is only written casts doubt only on repeated suspects."""
+        """React to the report that instances share a file or a port.
+
+        If the application cannot run twice for that reason, the search goes on with fewer instances. If a shared file
+        is only written and never read, the trials of the plan still count, and only repetitions of suspects are taken
+        back.
+        """
         since_s = time.monotonic() - shares.within_s
         self._record.shared_file = self._record.shared_file or shares.file
         if shares.why_not_twice:
@@ -74,7 +82,7 @@ class InterferenceGuard:
         self._reject(worker, f"another one did not start: {failure.first_line}")
 
     def admit_workers_like(self, first: Up) -> None:
-        """Let the workers take trials whose warm-up is over, and matches the one from which the plan was made."""
+        """Let each worker take trials once its warm-up is over and matches `first`, from which the plan was made."""
         for worker in self._pool.active():
             if worker.is_warm or not worker.up:
                 continue
@@ -88,12 +96,19 @@ class InterferenceGuard:
     # The response.
 
     def _reject(self, worker: Worker, why: str) -> None:
-        """Give up a worker that did not warm up. Unless instances are known to coexist, it may have disturbed all."""
+        """Give up a worker whose warm-up has failed or differed.
+
+        Unless instances are known to coexist, it may have disturbed all other workers, so they are given up too.
+        """
         affected = [worker] if self._can_coexist else self._pool.workers
         self._scale_down(affected, worker.since_s, why)
 
     def _scale_down(self, affected: list[Worker], since_s: float, why: str) -> None:
-        """Go on with the workers that remain, or with one, because these may have been disturbed since that time."""
+        """End the `affected` workers, which may have been disturbed since `since_s`, and shrink the pool.
+
+        The pool keeps as many workers as remain, but at least one. If the plan comes from a warm-up that may have been
+        disturbed too, and nothing relies on it yet, it is made again.
+        """
         self._take_back_results(affected, since_s)
 
         basis = self._schedule.basis
@@ -109,7 +124,7 @@ class InterferenceGuard:
             self._bookkeeper.remark(f"Only {count_text(remaining_count, 'instance')} of the application {verb}: {why}.")
 
     def _take_back_results(self, workers: list[Worker], since_s: float) -> None:
-        """End those of these workers that ran concurrently with another, and drop their results since that time."""
+        """End each of these workers that ran beside another instance, and drop its results from `since_s` on."""
         for worker in workers:
             if not worker.ran_concurrently:
                 continue

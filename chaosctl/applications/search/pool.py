@@ -1,9 +1,12 @@
 """Starts the instances of a search, receives their reports, and notes how they end.
 
-An instance is *lost* if it is killed, freezes or fails. Its recorded trials still count, and the one that it was
-running waits again. The search always ends, because only a few instances may fail without a result.
+The pool has one `Worker` for each instance. Most workers run the trials of the plan. A worker with `repeats` instead
+repeats the *suspects*, which are the trials that went wrong, on new servers.
 
-Results are kept nowhere but in the workers. So a trial waits again as soon as its result is dropped there.
+An instance is *lost* if it is killed, freezes or fails. Its recorded trials still count, and the trial that it was
+running is given out again. The search always ends, because only a few instances may fail without a result.
+
+Results are kept only in the workers. So dropping a result from its worker is enough to make that trial run again.
 """
 
 import queue
@@ -27,14 +30,17 @@ from chaosctl.runner.result import Failed
 from chaosctl.support.errors import BadInput
 
 MAX_FAILURES = 5
-"""After so many instances have failed without a result, no new one starts. Those for suspects are counted apart."""
+"""After this many instances have failed without a result, no new instance starts.
+
+The instances that run the plan and the instances that repeat suspects are counted separately.
+"""
 
 TURN_S = 0.2
 """How long the search waits for a report before it checks its clocks again."""
 
 
 class WorkerPool:
-    """All workers of a search. `repeats` selects those that repeat suspects, or those that run the plan."""
+    """All workers of a search. In its methods, `repeats=True` selects the workers that repeat suspects."""
 
     def __init__(self, job: Job, cluster: Cluster | None, worker_count: int | None, bookkeeper: Bookkeeper) -> None:
         """Without a `worker_count`, the size of the cluster or the load of this machine limits the pool."""
@@ -51,7 +57,7 @@ class WorkerPool:
             self._capacity = Capacity()
             self.max_workers = self._capacity.max_instances
         self.workers = bookkeeper.earlier_workers()
-        """The oldest first, including those that have ended."""
+        """All workers, the oldest first, including those that have ended."""
         self.bad_input: Failed | None = None
         """A mistake of the user that only a trial has shown, such as the address of a real server."""
 
@@ -87,7 +93,10 @@ class WorkerPool:
         return [suspect for suspect in suspects if not suspect.symptom.is_question]
 
     def taken_trials(self, *, repeats: bool = False) -> set[str]:
-        """Return the names of the trials that have run or are running, or during which two instances have failed."""
+        """Return the names of the trials that must not be given out again.
+
+        These are the trials that have run or are running, and any trial during which two instances have failed.
+        """
         finished = {trial.name for trial, _ in self.results(repeats=repeats)}
         running = {worker.trial.name for worker in self.active(repeats=repeats) if worker.trial}
         failure_counts = Counter(worker.trial.name for worker in self.failed(repeats=repeats) if worker.trial)
@@ -103,7 +112,7 @@ class WorkerPool:
     def has_room(self, *, repeats: bool) -> bool:
         """Return whether another instance fits beside those that are present.
 
-        One that repeats suspects needs no idle CPU, because the others begin no trial meanwhile.
+        An instance that repeats suspects needs no idle CPU, because the other instances begin no trial meanwhile.
         """
         present_count = len(self.present())
         if present_count == 0:
@@ -140,7 +149,10 @@ class WorkerPool:
                 worker.instance.send(Learn(up.cache))
 
     def share_trial_cache(self) -> None:
-        """Send what the instances have learned after their trials to all that wait for one, also for a suspect."""
+        """Merge what the instances have learned after their trials, and send it to every idle worker.
+
+        Unlike the cache of a warm-up, it also goes to the worker that repeats suspects. `TrialCache` says why.
+        """
         caches = (worker.results[-1].done.cache for worker in self.workers if worker.results)
         cache = reduce(TrialCache.plus, caches, TrialCache())
         for worker in self.active():
@@ -197,11 +209,12 @@ class WorkerPool:
 
         reported_count = len(worker.results)
         warm_up = worker.up.warm_up if worker.up else None
-        # With an unused server, passed trials count only if the run has finished, which only the recording shows.
+        # We usually trust the reported results, but read them back from the recording after a failure. We also do so if
+        # a server was unused: passed trials then count only if the run has finished, which only the recording shows.
         if ended.failure or (warm_up and warm_up.has_unused_server):
             worker.results = self._bookkeeper.recorded_results(worker)
 
-        if worker.is_disturbed:  # The search itself has ended it.
+        if worker.is_disturbed:  # The search itself has ended this worker, so it was not lost.
             return
         has_lost_trials = len(worker.results) < reported_count
         has_failed_after_trials = bool(ended.failure and worker.results)

@@ -54,7 +54,10 @@ class StatusLine:
         return printable(", ".join(parts) + ending)
 
     def _activity(self) -> str:
-        """Return what the oldest worker with a trial is doing, or else the oldest that is warming up, or ""."""
+        """Return what the oldest worker with a trial is doing.
+
+        If no worker has a trial, return the activity of the oldest worker that is warming up, or "" if there is none.
+        """
         workers = self._pool.active()
         for worker in workers:
             if worker.trial:

@@ -5,7 +5,8 @@ network has no clock and carries no data: callers ask `route` when a message is 
 arrives. A partition therefore also drops the messages that are in transit when it starts.
 
 Suppose that a partition and a delay both select a message. The partition is a *cut*, an effect that drops all it
-selects, so it decides alone. The `Delivery` has its number in faults.jsonl (`Effect.occurrence`), for the message log.
+selects, so it decides alone. `route` returns that decision as a `Delivery`, which names the partition by its number in
+faults.jsonl (`Effect.occurrence`), so that the message log can show the cause.
 
 With `network.ordered`, no message overtakes another on its link. It waits behind any earlier one that is slow or held,
 whatever their types are (head-of-line blocking). A lost message blocks nothing, so it leaves a gap.
@@ -35,7 +36,7 @@ TCP_DATA = "tcp"
 """Message type of TCP data and packets, whose content chaosctl does not parse."""
 
 NOT_KEPT = 0
-"""The ID of TCP data that is never released from a hold, because its sender tries again until it gets through."""
+"""The message ID for TCP data that a hold need not keep and release, because its sender tries again by itself."""
 
 DropCause = Literal["loss", "cut", "reset"]
 
@@ -52,8 +53,10 @@ class Network:
         self._random = random
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
         self._is_ordered = bool(table.ordered)
-        self._last_arrival_ns: dict[LinkEnds, int] = {}  # Of each ordered link on which a message has ever waited.
-        self._holders: dict[LinkEnds, Effect] = {}  # The one effect that has all held messages of an ordered link.
+        # The latest arrival time on each ordered link on which a message has ever had to wait.
+        self._last_arrival_ns: dict[LinkEnds, int] = {}
+        # For each ordered link, the effect that holds its messages. A single effect holds all, to keep their order.
+        self._holders: dict[LinkEnds, Effect] = {}
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []  # A subset of the effects.
         self._packet_network: PacketNetwork | None = None
@@ -62,7 +65,7 @@ class Network:
         self.used_links: set[LinkEnds] = set()
         """The client and the server of each connection that the TCP proxy has accepted."""
         self.power_cuts: Counter[str] = Counter()
-        """How often each node has lost power. The proxy sees from it that the sender of a connection is gone."""
+        """How often each node has lost power. A new count tells the proxy that the sender of a connection is gone."""
         self.end_connections: Callable[[Effect], None] = lambda _effect: None
         """Set by the TCP proxy. It ends the connections that an effect selects, even the idle ones."""
 
@@ -147,7 +150,7 @@ class Network:
         factor = self._rank_factors.get(ends)
         if factor is None:
             factor = self._rank_factors[ends] = self._random.getrandbits(64)
-        hashed = (2 * due_ns + 1) * factor & (2**64 - 1)  # An odd multiplier, or the time 0 would always give 0.
+        hashed = (2 * due_ns + 1) * factor & (2**64 - 1)  # Without the + 1, the time 0 would always give 0.
         top_20_bits = hashed >> 44
         return top_20_bits - 2**19
 
@@ -248,7 +251,8 @@ class Network:
 
         ends = (message.source, message.dest)
         holding = self._holders.get(ends) or next((effect for effect in effects if effect.held), None)
-        if holding is not None:  # No effect is spent yet: the message comes back to them when it is released.
+        # A hold does not call `_notify_spent`, because the message returns to these effects when it is released.
+        if holding is not None:
             if self._is_ordered:
                 self._holders[ends] = holding
                 self._last_arrival_ns.setdefault(ends, now_ns)
@@ -297,7 +301,8 @@ class Network:
         ends = (message.source, message.dest)
         if ends not in self._last_arrival_ns and max(times_ns) <= now_ns:
             return tuple(times_ns)
-        # Never now: the caller would deliver it at once, before an earlier one whose timer is due but has not fired.
+        # The message must arrive later than now. Otherwise the caller would deliver it at once, ahead of an earlier
+        # message whose timer is due but has not fired yet.
         earliest_ns = max(self._last_arrival_ns.get(ends, 0), now_ns + 1)
         ordered_ns = tuple(max(time_ns, earliest_ns) for time_ns in times_ns)
         self._last_arrival_ns[ends] = max(ordered_ns)
@@ -307,7 +312,7 @@ class Network:
         return [cut for cut in self._cuts if cut.matches(message.source, message.dest, message.type)]
 
     def _notify_spent(self, effects: list[Effect]) -> None:
-        """Call `on_spent`, at most once, of each effect that has reached its limit."""
+        """Call `on_spent`, at most once, for each effect that is *spent*: it has hit as many messages as it may."""
         for effect in effects:
             if effect.on_spent is not None and effect.is_spent():
                 callback = effect.on_spent
@@ -325,7 +330,7 @@ class Delivery(msgspec.Struct, gc=False):
     faults: tuple[int, ...] = ()
     """Numbers of the occurrences that affected it."""
     held: bool = False
-    """If set, `Network.remove_effect` later returns a new decision."""
+    """Whether a fault holds the message back. `Network.remove_effect` then returns a new decision later."""
     body_changes: tuple[Effect, ...] = ()
     """Effects whose `change` the caller must apply to the body."""
 

@@ -1,16 +1,17 @@
 """Split brain: a bank account on all nodes, and the rule that decides who may work during a partition.
 
-Every node has a copy of the account. The leader writes deposits and withdrawals, and answers a client when enough
-copies have the entry. What is enough decides what a partition does. With `rule = "majority"`, only one side can have
-enough copies, and the other side refuses: the account is linearizable. With `rule = "none"`, each side elects a leader
-and pays out from the same account. Each copy is in order by itself, also during the partition. But after it, the copies
-of one side replace those of the other, and entries that clients were told of are lost.
+Every node has a copy of the account. The leader adds an entry for each deposit or withdrawal, and answers the client
+when enough copies have the entry. The option `rule` says how many are enough. With `rule = "majority"`, only one side
+of a partition can have enough copies, and the other side refuses: the account is linearizable. With `rule = "none"`,
+each side elects a leader and pays out from the same account. Each copy looks correct by itself. But when the partition
+heals, the copies of one side replace the copies of the other side, and confirmed entries are lost.
 
 The bully member on the same node (bully.py) says who leads. A new leader asks the other copies for their entries and
 continues with the newest ones. From then on, the copies accept nothing from older leaders.
 
-An entry costs one round of messages, because enough copies accept it only from a node that still leads. An answer that
-adds no entry, such as the balance, has no such proof. So the leader first has a round of heartbeats confirm it.
+Before a leader answers, it must know that it still leads. A new entry proves this at no extra cost, because enough
+copies accept an entry only from a node that still leads. A request that adds no entry, such as reading the balance,
+gives no such proof. So the leader first confirms its leadership with a round of heartbeats.
 
 A *term* is the number of one leadership, and a newer leader has a higher one. A leader *takes over* when the first
 client's request of its term arrives: it sends `Ask`, collects each copy's `Have`, and keeps the newest entries. It then
@@ -236,7 +237,10 @@ class AccountMember(Member):
     """A member of the bully election, which also tells the account on its node where to send requests."""
 
     async def on_who_is_followed(self, request: WhoIsFollowed) -> None:
-        """Name the coordinator without asking another node. Refuse if none is known, or if this one may not serve."""
+        """Name the leader, which bully.py calls the coordinator, without asking another node.
+
+        Refuse if no leader is known, or if this node is the leader but no quorum answers its heartbeats.
+        """
         if self.coordinator is None or (self.coordinator == self.node_id and not self.is_serving):
             await self.refuse(request)
         else:
@@ -244,7 +248,7 @@ class AccountMember(Member):
 
 
 MAX_REPEATED_ENTRIES = 200
-"""A copy that lacks more entries than this gets them again only after it has answered."""
+"""The most entries that the leader sends again to a copy that does not answer. See `Account.append_for`."""
 
 
 class PendingReply(NamedTuple):
@@ -258,8 +262,11 @@ class PendingReply(NamedTuple):
 class Account(Role["SplitBrainOptions"]):
     """Keeps a copy of the account, and may lead. On disk: its `ledger`, and the highest term that it has promised.
 
-    Terms begin at 1. At a node that becomes leader of term 7, these become 7 in turn: `takeover_term` when it asks the
-    copies, `promised` when its own copy answers, and `ledger.term` and `led_term` when it has the newest entries.
+    Terms begin at 1. When a node becomes the leader of term 7, four attributes change, in this order:
+
+    - `takeover_term` becomes 7 when the node asks the copies for their entries.
+    - `promised` becomes 7 when the node's own copy answers.
+    - `ledger.term` and `led_term` become 7 when the node has the newest entries.
     """
 
     async def start(self) -> None:
@@ -285,7 +292,11 @@ class Account(Role["SplitBrainOptions"]):
     # Clients.
 
     async def on_book(self, book: Book) -> None:
-        """Add the entry at the end, once. The answer waits until enough copies have it."""
+        """Add the entry unless the ledger has it already, and answer when enough copies have it.
+
+        A withdrawal that exceeds the balance is refused. The node first confirms that it still leads, and then tests
+        the balance again, because the ledger may have changed during that wait.
+        """
         leader = await self.find_leader_or_take_over(forwarded=book.forwarded)
         if leader != self.node_id:
             forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
@@ -339,7 +350,7 @@ class Account(Role["SplitBrainOptions"]):
         await self.take_over(confirmed.term)  # This node may lead a newer term by now.
 
     async def forward(self, leader: str, request: Message, answer: type[MessageT]) -> MessageT:
-        """Ask the leader. If it refuses or does not answer, so does this node."""
+        """Pass a request on to the leader, and return its answer. Raises RpcError if it refuses or does not answer."""
         return await self.rpc(leader, request, self.timer("request_timeout"), answer)
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
@@ -355,7 +366,7 @@ class Account(Role["SplitBrainOptions"]):
         return self.options.is_quorum(members, len(self.nodes))
 
     async def take_over(self, term: int) -> None:
-        """Lead this term, with the newest entries that a copy reports. The first request of a term begins it.
+        """Lead this term, with the newest entries that a copy reports. Do nothing if this node leads it already.
 
         This waits for the whole time `gather`, not only for the first quorum. With `rule = "none"`, one report is a
         quorum already, and the leader would miss newer copies that it can reach.
@@ -388,7 +399,7 @@ class Account(Role["SplitBrainOptions"]):
         self.emit(TookOver(term=term, entries=len(self.ledger.entries)))
 
     def recency(self, report: Have) -> tuple[int, int]:
-        """Return what orders copies: the term of the leader that sent them, then the number of entries.
+        """Return a sort key for how new a copy is: the term of the leader that sent it, then its number of entries.
 
         The term comes first, because a longer copy from an older leader may end in entries that were never confirmed,
         and lack newer ones that were.
@@ -425,9 +436,9 @@ class Account(Role["SplitBrainOptions"]):
     def append_for(self, node: str) -> Append:
         """Return the message with the entries that a copy lacks.
 
-        A copy that is down would otherwise get an ever longer message with each heartbeat. So if it has not answered
-        and is far behind, it gets an `Append` without entries. Its answer says how many it has, and it then gets the
-        rest.
+        There is one exception, so that a copy that is down does not get an ever longer message with each heartbeat. If
+        a copy has not answered and is far behind, it gets an `Append` without entries. Its answer says how many entries
+        it has, and the leader then sends the rest.
         """
         after = self.copied_up_to.get(node, 0)
         if node in self.silent_nodes and len(self.ledger.entries) - after > MAX_REPEATED_ENTRIES:
@@ -461,7 +472,7 @@ class Account(Role["SplitBrainOptions"]):
             await self.reply(pending.request, pending.answer)
 
     def is_copied(self, place: int) -> bool:
-        """Return whether enough nodes, with this one, have the entries up to this place on disk."""
+        """Return whether enough nodes, including this node, have the entries up to this place on disk."""
         members = {node for node, count in self.copied_up_to.items() if count >= place}
         return self.node_id in members and self.is_quorum(members)
 
@@ -569,7 +580,8 @@ SPLIT_BRAIN = Pattern(
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.composite.split_brain_broken:BROKEN"),
-    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    # "duplicate-request" is not tolerated: a node may pass a request on to the leader, restart, and then refuse a
+    # duplicate of that request, although the original may have taken effect.
     tolerates=("crash-all", *ASYNCHRONY, "clock-drift", "clock-jump"),
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.tie_breaker": ["", "n1"]},
     quorum=majority,

@@ -177,12 +177,13 @@ TIMER_MARGIN_S = 0.001
 """The election timer sleeps this much longer, so that rounding cannot wake it just before its deadline."""
 
 BACKOFF_WINDOW = 15
-"""A node remembers each new leader for this many of the longest election timeouts."""
+"""For how long a node counts a new leader as recent, as a multiple of `election_timeout_max`."""
 
 USUAL_LEADER_COUNT = 3
-"""For each further leader that a node remembers, its election timeout doubles."""
+"""How many recent leaders are normal. For each recent leader beyond this number, the election timeout doubles."""
 
 MAX_BACKOFF_FACTOR = 4
+"""The election timeout stops doubling at this multiple of its usual length."""
 
 
 class OpenSlot(NamedTuple):
@@ -338,8 +339,9 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def on_submit(self, submit: Submit) -> None:
         """Propose a command for the next free slot, unless this leader has proposed it already.
 
-        A store submits a command until it has applied it. If each copy that comes after the command is chosen got a
-        slot, a leader that has fallen behind would get several times the work, and never catch up.
+        A store keeps submitting a command until it has applied the command, so duplicates can arrive even after the
+        command is chosen. If each duplicate got a slot, a leader that has fallen behind would get several times the
+        work, and never catch up. So `proposed_numbers` remembers the number of each client's last command.
         """
         if self.state == LEADER and self.proposed_numbers.get(submit.command.client) != submit.command.number:
             self.last_slot += 1
@@ -563,7 +565,7 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
 
 
 class MasterLease:
-    """A leader's lease: until it ends, no other node can lead, so the leader knows the end of the log without a round.
+    """A time in which no other node can lead, so that the leader knows the end of the log without asking anybody.
 
     `needed` acceptors must grant it, so many that every quorum of phase 1 includes one of them. `duration` is in
     seconds.
@@ -611,8 +613,8 @@ class MasterLease:
 class LeasedStore(ReadIndexStore):
     """A store that reads with the help of the leader's lease (option `lease`), or else through the log.
 
-    With a lease, the leader names the slot at once. If it holds none, a read waits for one; it does not use the log
-    instead.
+    With that option, the store asks the leader which slot a read must wait for, and a leader that holds the lease
+    answers at once. While the leader holds no lease, the read waits. It does not fall back to the log.
     """
 
     options: "MultiPaxosOptions"
@@ -633,7 +635,10 @@ class LeasedStore(ReadIndexStore):
 
 
 def is_turned_away(played: Played) -> bool:
-    """Return whether a node has answered a client that it cannot serve it."""
+    """Return whether a node has answered a client that it cannot serve it.
+
+    A node either refuses at once, or gives up after a timeout. In the second case, its error names the `timer`.
+    """
     return any(call.last.timer or call.error == "temporarily-unavailable" for call in played.calls)
 
 
@@ -673,7 +678,8 @@ MULTI_PAXOS = Pattern(
     stepped_down_event="stepped_down",
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.multi_paxos_broken:BROKEN"),
-    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    # "duplicate-request" is not tolerated: a node may pass a request on to the leader, restart, and then refuse a
+    # duplicate of that request, although the original may have taken effect.
     tolerates=("crash-all", *ASYNCHRONY),
     swarm={
         "system.options.phase_1": [0, 0, 3],

@@ -38,7 +38,7 @@ from chaosctl.node.role import Role
 from chaosctl.node.variables import only_in_play
 
 MAX_BACKOFF_GROWTH = 20
-"""A proposer's backoff stops doubling at this multiple of the first."""
+"""A proposer's backoff stops doubling at this multiple of the option `backoff`."""
 
 # Messages: the two phases of section 2.2, then what learners and clients need.
 
@@ -272,7 +272,10 @@ class Proposer(Role["PaxosOptions"]):
             await self.prepare()
 
     async def leave_to_another(self, propose: Propose) -> bool:
-        """Have another node, the first that answers, propose a client's value; return whether one did (2.4)."""
+        """Ask the proposers before this node in the list, one by one, to propose a client's value (2.4).
+
+        Pass the first answer on to the client and return True, or return False if none of them answers.
+        """
         proposers = self.placement["proposer"]
         for other in proposers[: proposers.index(self.node_id)]:
             try:
@@ -461,9 +464,10 @@ MAX_REMINDERS = 3
 class Learner(Role["PaxosOptions"]):
     """Finds out which value is chosen: it counts acceptors per ballot until one ballot has a majority.
 
-    Acceptances of the same value under different ballots do not add up. Every acceptor tells every learner, or only the
-    first, distinguished learner, which tells the others: fewer messages, one more delay. A learner keeps nothing on
-    disk. If it missed the news, it asks the acceptors when a client asks.
+    Acceptances of the same value under different ballots do not add up. By default, every acceptor tells every learner.
+    With the option `learners`, acceptors can instead tell only the first, *distinguished* learner, which tells the
+    others. That takes fewer messages, but one more message delay. A learner keeps nothing on disk. If it does not know
+    the value when a client asks, it asks the acceptors.
     """
 
     async def start(self) -> None:

@@ -132,7 +132,7 @@ class Committed(Event):
 
 
 MAX_CHOSEN_COMMANDS = 1_000
-"""Commands per `Chosen` message. Without a bound, a restarted node would put its whole log into one."""
+"""The most commands in a `Chosen` message. Without a bound, a restarted node would send its whole log at once."""
 
 
 class PendingRead(NamedTuple):
@@ -207,11 +207,11 @@ class Replica(Voter):
             await self.replicate()
 
     def is_pending(self, command: Command) -> bool:
-        """Return whether an entry that is not committed yet has this command: then it came twice."""
+        """Return whether this command is in the log already, and is not committed yet."""
         return any(entry.command == command for entry in self.log[self.commit_index :])
 
     async def replicate(self) -> None:
-        """Send new entries to all followers, then count the own disk."""
+        """Send new entries to all followers, then sync them here, so that the leader counts towards the majority."""
         if self.state != LEADER:
             return
         term = self.current_term
@@ -235,7 +235,11 @@ class Replica(Voter):
             await self.send(node, leading)
 
     async def send_entries(self, node: str, term: int) -> None:
-        """Send AppendEntries, and assume that it arrives. A follower that lacks the entry before it refuses it."""
+        """Send AppendEntries to a follower, and advance `next_index` without waiting for the answer.
+
+        If the message is lost, the follower refuses the next message, because its log would have a gap. `on_appended`
+        then moves `next_index` back.
+        """
         if self.state != LEADER or self.current_term != term:
             return  # It stepped down while it sent to others.
         prev_log_index = self.next_index[node] - 1
@@ -395,11 +399,12 @@ class Replica(Voter):
     # Reads (thesis, 6.4), which etcd calls ReadIndex.
 
     async def on_ask_slot(self, ask: AskSlot) -> None:
-        """Note the index that a read must wait for. It counts once a round that begins after now confirms this leader.
+        """Note the index that a read must wait for. The store gets it once a new round has confirmed this leader.
 
-        A new leader has all committed entries, but its `commit_index` may be behind until its no-op is committed. A
-        read that waited only for `commit_index` could then miss a finished write. So a read always waits at least for
-        the no-op (step 1). The round also carries `commit_index` to the follower at which the read waits.
+        The index is usually `commit_index`. A new leader has all committed entries, but its `commit_index` may be
+        behind until its no-op is committed, so a read could miss a finished write. A read therefore always waits at
+        least for the no-op (step 1 in the thesis). The round also carries `commit_index` to the follower at which the
+        read waits.
         """
         if self.state != LEADER:
             return
@@ -448,13 +453,19 @@ def log_key(index: int) -> str:
 
 
 class ReplicatedStore(ReadIndexStore):
-    """The store above this log, which has the commands on disk already, and has reported them as committed."""
+    """The key-value store on top of Raft's log.
+
+    It neither saves nor reports chosen commands, because `Replica` has done both already.
+    """
 
     def save_chosen(self, slot: int, command: Command) -> None:
         """Do nothing: after a restart, the voter on this node commits its log again from the first entry on."""
 
     async def apply_chosen(self) -> None:
-        """Apply chosen commands, then forget them. Only a store without a voter would ask for them again."""
+        """Apply chosen commands, and then forget them if every store has a voter on its node.
+
+        A store without a voter asks other stores for the commands that it has missed, so they must then be kept.
+        """
         await super().apply_chosen()
         if all(node in self.placement["voter"] for node in self.placement["store"]):
             self.chosen = {slot: command for slot, command in self.chosen.items() if slot > self.machine.slot}
@@ -513,7 +524,8 @@ RAFT = Pattern(
     election_messages=("request_pre_vote", "pre_vote", "request_vote", "vote"),
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.raft_broken:RAFT_BROKEN"),
-    # Not "duplicate-request": after a restart, a node may refuse the copy of a request that it had passed on.
+    # "duplicate-request" is not tolerated: a node may pass a request on to the leader, restart, and then refuse a
+    # duplicate of that request, although the original may have taken effect.
     tolerates=("crash-all", *ASYNCHRONY),
     swarm={
         "system.options.pre_vote": [True, False],

@@ -1,9 +1,9 @@
 """A replicated state machine: a key-value store that applies the commands of a log, one after another.
 
-All nodes apply the same commands in the same order, so all copies of the store go through the same states. Raft and
-Multi-Paxos agree on the log; this store is above both. A node answers a client when it has applied the client's command
-itself. Reads go through the log too, and their place in it decides which writes they see; or they only need to know how
-far the log must be applied (`ReadIndexStore`).
+All nodes apply the same commands in the same order, so all copies of the store go through the same states. Raft or
+Multi-Paxos agrees on the log, and this store runs on top of either. A node answers a client when it has applied the
+client's command itself. In `LogStore`, reads go through the log too, and their place in the log decides which writes
+they see. In `ReadIndexStore`, a read only asks the leader how far the log must be applied before the answer.
 
 A *slot* is a position in the log, from 1. Its command is *chosen* once the nodes have agreed on it, and *applied* once
 a store has executed it. A write takes this way:
@@ -304,7 +304,10 @@ class LogStore(Role[LogStoreOptions]):
         await self.ask_leader(request, Submit(command=Command(client, number, f, request.key, value, expected)))
 
     async def ask_leader(self, request: Message, question: Message) -> None:
-        """Send the leader what a client's request needs, again and again until the client has its answer."""
+        """Send `question` to the leader, again and again, until the client's `request` is answered.
+
+        The question is a `Submit`, or an `AskSlot` for a read that does not go through the log.
+        """
         request_id = request_id_of(request)
         if self.machine.is_applied(*request_id) or request_id in self.waiting:
             return  # The request came twice.
@@ -334,7 +337,8 @@ class LogStore(Role[LogStoreOptions]):
     async def on_leader_is(self, message: LeaderIs) -> None:
         """Remember who leads, and ask for commands that this store has missed.
 
-        A new leader gets the waiting reads at once, as in etcd. Writes come with their next try.
+        If the leader is new, the store sends it the waiting reads at once, as etcd does. Waiting writes reach the new
+        leader when `ask_until_answered` next repeats them.
         """
         if message.number < self.announcement_number:
             return

@@ -1,9 +1,9 @@
 """The bully election: the running member with the highest rank leads.
 
-A member that does not hear the coordinator any more calls an election: it asks all members of higher rank. If one of
-them answers, it leaves the election to them. If none answers in time, it becomes coordinator, and tells all members of
-lower rank. A member that comes back from a crash calls an election too. So the highest member always takes over, even
-from a coordinator that works well.
+The leader is called the *coordinator*. A member that does not hear the coordinator any more calls an election: it asks
+all members of higher rank. If any of them answers, the caller leaves the election to them. If none answers in time, the
+caller becomes coordinator, and tells all members of lower rank. A member that comes back from a crash calls an election
+too. So the highest member always takes over, even from a coordinator that works well.
 
 Hector Garcia-Molina, "Elections in a Distributed Computing System" (1982), section IV, called "the paper" here. The
 paper assumes that a message travels for at most T_m, a member answers within T_p, and there are no partitions.
@@ -162,7 +162,10 @@ class Member(Role["BullyOptions"]):
             self.is_electing = False
 
     async def on_election(self, election: Election) -> None:
-        """Answer a member of lower rank, and take over its election. A coordinator only tells it who leads."""
+        """Answer a member of lower rank, and take over its election.
+
+        If this member is the coordinator already, it announces itself to the sender instead of calling an election.
+        """
         await self.reply(election, Answer(attempt=election.attempt))
         if self.coordinator == self.node_id:
             await self.send(election.src, Coordinator(term=self.term))
@@ -223,7 +226,7 @@ class Member(Role["BullyOptions"]):
         self.is_electing = False
 
     async def adopt_term(self, term: int) -> None:
-        """Enter a newer term, without a coordinator. In any case, return when the present term is on disk."""
+        """If `term` is newer, enter it and forget the coordinator. Always wait until the present term is on disk."""
         if term > self.term:
             self.term = term
             self.store.put("term", term)
@@ -238,7 +241,10 @@ class Member(Role["BullyOptions"]):
         return self.options.is_quorum(members, len(self.members))
 
     async def send_heartbeats(self) -> None:
-        """Begin a round of heartbeats, to all members: one of higher rank will then take over."""
+        """Begin a round of heartbeats.
+
+        Members of higher rank get the heartbeat too, which makes them call an election and take over (see `follow`).
+        """
         if self.coordinator != self.node_id:
             return  # Another term began while this member announced itself: it must not send heartbeats of that term.
         assert self.term % len(self.members) == self.rank, "no two members lead the same term"
@@ -293,7 +299,7 @@ class Member(Role["BullyOptions"]):
             await self.refuse(request)
 
     async def forward(self, request: WhoLeads, coordinator: str) -> None:
-        """Give a client the coordinator's answer, or refuse it if there is none."""
+        """Pass a client's question on to the coordinator, and relay the answer. Refuse the client if that fails."""
         try:
             answer = await self.rpc(coordinator, WhoLeads(forwarded=True), self.timer("request_timeout"), WhoLeadsOk)
         except RpcError as error:

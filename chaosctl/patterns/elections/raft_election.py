@@ -194,7 +194,11 @@ class Voter(Role["VoterOptions"]):
 
     @property
     def last_log(self) -> LogEnd:
-        """The end of this node's log. The election alone has none, so it pretends one entry, or none if `behind`."""
+        """The end of this node's log.
+
+        The pattern `raft-election` has no log. So a node pretends to have one entry, or an empty log if the option
+        `behind` lists the node.
+        """
         assert isinstance(self.options, RaftOptions), "a voter with a real log overrides this"
         return (0, 0) if self.node_id in self.options.behind else (0, 1)
 
@@ -274,7 +278,7 @@ class Voter(Role["VoterOptions"]):
             await self.become_candidate()
 
     async def become_candidate(self) -> None:
-        """Enter the next term, vote for this node, and ask the others. The own vote counts once it is on disk."""
+        """Enter the next term, vote for this node, and ask the others. This node's vote counts once it is on disk."""
         self.state = CANDIDATE
         self.leader = None
         self.votes = set()
@@ -303,7 +307,10 @@ class Voter(Role["VoterOptions"]):
         await self.reply(request, Vote(term=request.term, granted=True))
 
     def may_vote_for(self, candidate: str) -> bool:
-        """Return whether this node has not voted in this term, or for this candidate: its request may come twice."""
+        """Return whether this node's vote in this term is still free, or has gone to this same candidate.
+
+        The second case occurs when the candidate's request arrives twice.
+        """
         return self.voted_for in ("", candidate)
 
     def is_up_to_date(self, last_log: LogEnd) -> bool:
@@ -336,8 +343,8 @@ class Voter(Role["VoterOptions"]):
     async def count_vote(self, term: int, voter: str) -> None:
         """Become leader once a majority has voted for this node in this term.
 
-        The own vote must be among them. Else a node could win before its new term is on disk, crash, and win the same
-        term again.
+        The majority must include this node's own vote, which counts only after the sync. Otherwise a node could win
+        before its new term is on disk, crash, and win the same term again.
         """
         if self.state != CANDIDATE or term != self.current_term:
             return  # A vote of an earlier election.
@@ -362,7 +369,7 @@ class Voter(Role["VoterOptions"]):
     # Terms (5.1).
 
     async def adopt_term(self, term: int) -> None:
-        """Enter a newer term. In any case, return when the current term is on disk."""
+        """Enter `term` if it is newer. Always wait until the current term is on disk."""
         self.enter_term(term)
         await self.store.sync("term")
 

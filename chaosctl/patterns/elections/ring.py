@@ -119,7 +119,7 @@ class RingMember(Role["RingOptions"]):
                 await self.handle_silence()
 
     async def handle_silence(self) -> None:
-        """Begin an election, because the leader or the last election is silent. A leader stops serving."""
+        """Begin an election, because `suspicion` has timed out. If this member was the leader, it stops serving."""
         self.leader = None
         self.stop_serving("no-majority")
         await self.start_election()
@@ -161,11 +161,11 @@ class RingMember(Role["RingOptions"]):
                 await self.send(node, Ping())
 
     async def on_ping(self, ping: Ping) -> None:
-        """Show a member that skips this one that it is running."""
+        """Answer a ping, so that its sender stops skipping this member."""
         await self.reply(ping, Pong())
 
     async def on_pong(self, pong: Pong) -> None:
-        """Skip this member no longer: messages pass in both directions."""
+        """Stop skipping the sender, because its answer shows that messages pass in both directions."""
         self.skipped.discard(pong.src)
 
     # The election (the paper's algorithm).
@@ -192,7 +192,10 @@ class RingMember(Role["RingOptions"]):
         await self.process_token(token)
 
     async def process_token(self, token: Token) -> None:
-        """Pass on the higher one of the candidate and this member. Win if the own token comes back."""
+        """Pass on the token with its candidate or this member, whichever is higher.
+
+        If the candidate is this member already, the token has been round the ring, and this member has won.
+        """
         if token.round > self.round:
             self.enter_round(token.round)
         if token.round < self.round:
@@ -225,7 +228,7 @@ class RingMember(Role["RingOptions"]):
             await self.begin_circuit()
 
     async def adopt_term(self, term: int) -> None:
-        """Enter a newer term, without a leader. In any case, return when the present term is on disk."""
+        """If `term` is newer, enter it and forget the leader. Always wait until the present term is on disk."""
         if term > self.term:
             self.term = term
             self.store.put("term", term)
@@ -282,7 +285,7 @@ class RingMember(Role["RingOptions"]):
             self.spawn(self.begin_circuit)
 
     def is_quorum(self, members: set[str]) -> bool:
-        """Return whether these members are enough to serve: a majority of all, also of skipped ones."""
+        """Return whether these members are enough to serve: a majority of the ring, counting skipped members."""
         return len(members) >= majority(len(self.members))
 
     def stop_serving(self, why: str) -> None:
@@ -306,7 +309,7 @@ class RingMember(Role["RingOptions"]):
             await self.refuse(request)
 
     async def forward(self, request: WhoLeads, leader: str) -> None:
-        """Give a client the leader's answer, or refuse it if there is none."""
+        """Pass a client's question on to the leader, and relay the answer. Refuse the client if that fails."""
         try:
             answer = await self.rpc(leader, WhoLeads(forwarded=True), self.timer("request_timeout"), WhoLeadsOk)
         except RpcError as error:

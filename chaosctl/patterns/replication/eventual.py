@@ -216,7 +216,7 @@ class Round:
     quorum: int
     """How many replicas must answer: R or W."""
     success_reply: Message
-    """The answer to an update, or to a read that finds no value."""
+    """What the client gets once the quorum has answered. A read that finds a value gets that value instead."""
     update: State | None = None
     """The state to store, or None for a read."""
     replicas: list[str] = field(default_factory=list)
@@ -230,7 +230,7 @@ UpdateRequest = Write | Increment | Add | Remove
 StateT = TypeVar("StateT", Latest, Siblings, Elements, Counter)
 
 MIN_TICK_S = 1e-6
-"""Seconds between two timestamps of a node, at least: its clock may be coarse."""
+"""The least time between two timestamps of a node, so that they differ even if its clock has not advanced."""
 
 ROUND_BITS = 20
 """After each start, a node numbers its rounds from a random multiple of 2**ROUND_BITS.
@@ -248,8 +248,8 @@ def full_key(client_key: int | str) -> str:
 class Replica(Role["EventualOptions"]):
     """Coordinates requests for all keys, and has a copy of some or all of them.
 
-    Clients send no versions. So a write replaces what its coordinator knew: its own copy, and what it has read or
-    written for clients before.
+    In Dynamo, a client says which version its write replaces. Our clients send no versions. So a write replaces all
+    that its coordinator knows of the key: the node's own copy, and what it has read or written for clients before.
     """
 
     async def start(self) -> None:
@@ -318,7 +318,7 @@ class Replica(Role["EventualOptions"]):
         return state if isinstance(state, kind) else kind()
 
     def next_stamp(self, previous: Stamp) -> Stamp:
-        """Return a new timestamp: above the one that is replaced, or the time of this node's clock."""
+        """Return the timestamp for a write: `previous` plus 1 with Lamport clocks, or else this node's clock time."""
         if self.options.stamps == "lamport":
             return Stamp(previous.time + 1, self.actor)
         self.last_stamp_time = max(self.now(), self.last_stamp_time + MIN_TICK_S)
@@ -407,7 +407,11 @@ class Replica(Role["EventualOptions"]):
         return ReadOk(value=state.read())
 
     async def expire(self, number: int) -> None:
-        """Leave hints for silent replicas. If there is still no quorum later, the request fails."""
+        """Handle the two timeouts of a round.
+
+        After `replica_timeout`, give `Handoff` a *hint* for each silent replica: the update that the replica has
+        missed. After `request_timeout`, end the round, and send the client an error if no quorum has answered.
+        """
         await self.sleep(min(self.options.replica_timeout, self.options.request_timeout))
         round_ = self.rounds.get(number)
         if round_ is None:
@@ -487,7 +491,7 @@ class Replica(Role["EventualOptions"]):
             await self.send(peer, Push(states=self.shared_with(peer)))
 
     def choose_peer(self) -> str:
-        """Return any other node. If it is down, the next choice will be another one."""
+        """Return a random other node. It may be down, which costs only this one exchange."""
         return self.random.choice([node for node in self.nodes if node != self.node_id])
 
     def shared_with(self, peer: str) -> dict[str, State]:
@@ -537,7 +541,7 @@ class Handoff(Role["EventualOptions"]):
     async def on_hint(self, hint: Hint) -> None:
         """Merge the hint with earlier ones for the same replica and key.
 
-        It counts in place of the replica, so it must be on disk before the answer.
+        The hint counts towards W in place of the replica, so it must be on disk before the answer.
         """
         name = f"hint/{hint.replica}/{hint.key}"
         before = self.hints[name].state if name in self.hints else None

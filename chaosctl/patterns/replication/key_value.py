@@ -10,7 +10,10 @@ from chaosctl.node.challenge import Remedy
 from chaosctl.node.messages import Message, Request
 
 STAY_AVAILABLE = {"with an AP store": Remedy(["system.pattern=eventual", 'expect.checks=["linearizable"]'])}
-"""The `remedies` of a CP store, whose harm is that it turns clients away."""
+"""The `Pattern.remedies` of a store that stays consistent in a partition (CP) by turning clients away.
+
+`chaosctl play` offers to repeat the player's moves on `eventual`, a store that stays available instead (AP).
+"""
 
 
 class Read(Message):

@@ -38,7 +38,10 @@ class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
 
 
 class SuspectingServer(Server):
-    """A copy that goes on alone when the other one is silent."""
+    """A copy that goes on alone when the other copy, its *partner*, is silent.
+
+    A *view* says which copy is the primary and which the backup. To go on alone is to begin a view without a backup.
+    """
 
     options: NoPartitionOptions
 
@@ -73,7 +76,7 @@ class SuspectingServer(Server):
                 self.go_alone()
 
     def has_partner(self) -> bool:
-        """Return whether this node is one of two in the newest view."""
+        """Return whether this node's view is the newest, has both a primary and a backup, and includes this node."""
         view = self.view
         return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
 

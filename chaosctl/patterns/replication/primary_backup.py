@@ -1,10 +1,9 @@
 """Primary and backup: two copies of a store, and no answer to a client before both have the data.
 
 The primary numbers the writes, saves them, and copies them to the backup. It answers when the backup has them on disk.
-While one of the two is away, the store refuses requests, unless an operator decides that the backup goes on alone: two
-nodes cannot tell a crash from a partition. The operator tells the backup `promote`, and the backup begins a new view
-without the old primary. When this one returns, it replaces its data with a copy of the new primary's, and becomes the
-backup.
+Two nodes cannot tell a crash from a partition. So while either node is away, the store refuses requests, unless an
+operator tells the backup `promote`. The backup then goes on alone, as the new primary. When the old primary returns, it
+replaces its data with a copy of the new primary's data, and becomes the backup.
 
 A *view* says which server is the primary and which the backup. For example:
 
@@ -147,11 +146,11 @@ class Discarded(Event):
 
 
 class Server(Role["PrimaryBackupOptions"]):
-    """One of the two copies, on the first two nodes. The others only forward requests to the primary.
+    """A server. The first two nodes each hold a copy, and further nodes only forward requests to the primary.
 
-    `view` is the view that the data here belong to. `newest_view` is the newest that this server has heard of, and is
-    ahead while the server is not part of it. The primary of the newest view *leads*, that is, serves clients, once its
-    backup has agreed.
+    `view` is the view that the data here belong to. `newest_view` is the newest view that this server has heard of. The
+    two differ while the server has not joined the newest view. The primary of the newest view *leads*, that is, serves
+    clients, once its backup has confirmed that view.
     """
 
     async def start(self) -> None:
@@ -233,7 +232,7 @@ class Server(Role["PrimaryBackupOptions"]):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
 
     async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
-        """Ask the primary. If it fails or does not answer, so does this request."""
+        """Pass a request on to the primary, and return its answer. Raises RpcError if it fails or does not answer."""
         return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout"), answer)
 
     # Reads and writes wait alike. There are two methods so that a broken variant can skip only one.
@@ -247,7 +246,10 @@ class Server(Role["PrimaryBackupOptions"]):
         await self.wait_for_backup(view, entries)
 
     async def wait_for_backup(self, view: View, entries: Entries) -> None:
-        """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
+        """In mode "synchronous", wait until the backup has these entries, if the view has a backup.
+
+        Raises RpcError if the backup does not confirm. The code TIMEOUT tells the client that the outcome is unknown.
+        """
         if self.options.mode != "synchronous" or not view.backup:
             return
         if error := await self.replicate(view, entries, "request_timeout"):
@@ -256,7 +258,11 @@ class Server(Role["PrimaryBackupOptions"]):
     # The two copies.
 
     async def replicate(self, view: View, entries: Entries, timeout: str = "backup_timeout") -> RpcError | None:
-        """Send entries to the backup. Return None if it is in this view and has them on disk, or else the error."""
+        """Send entries to the backup. Return None on success, or else the error.
+
+        Success means that the backup is in this view and has the entries on disk. `timeout` names the option that
+        limits the wait.
+        """
         request = Replicate(view=view, entries=entries)
         try:
             await self.rpc(view.backup, request, self.timer(timeout), ReplicateOk)
@@ -337,7 +343,7 @@ class Server(Role["PrimaryBackupOptions"]):
             await self.send(announce.src, Join(view=announce.view))
 
     def hear_partner(self, node: str | None) -> None:
-        """Note a heartbeat of the other copy. Silence means nothing here, so only no_partition.py counts them."""
+        """Do nothing. no_partition.py overrides this method to count the heartbeats of the other copy."""
 
     # Changing the view: one copy goes on alone, and the other joins it again.
 

@@ -55,7 +55,7 @@ class Timestamp(NamedTuple):
     counter: int
     writer: str
     starts: int
-    """How often the writer has started. After a crash, it may have forgotten its last counter."""
+    """How often the writer has started. This keeps timestamps unique if a crash makes the writer reuse a counter."""
 
 
 class Copy(NamedTuple):
@@ -132,10 +132,10 @@ class Round:
     number: int
     request: Read | Write
     is_saved: bool
-    """The coordinator has on disk that it has seen this request. A read does not need this, and begins with True.
+    """Whether the coordinator has noted on disk that it has seen this request. Always True for a read.
 
-    The second phase of a write waits for it. Otherwise, after a crash, a duplicate of the request would look new, and
-    would store the same value again under a higher timestamp.
+    The second phase of a write waits for this note. Otherwise, after a crash, a duplicate of the request would look
+    new, and would store the same value again under a higher timestamp.
     """
     answers: dict[str, Copy] = field(default_factory=dict)
     """The copy of each replica that has answered the first phase."""
@@ -151,7 +151,7 @@ class Replica(Role["RegisterOptions"]):
     """A copy of every register, and the coordinator of the operations that clients send to this node."""
 
     async def start(self) -> None:
-        """Restart. The number of starts is on disk before any timestamp has it."""
+        """Count this start, and sync the count before any timestamp uses it."""
         self.starts = self.store.get("boot", int, 0) + 1
         self.store.put("boot", self.starts)
         await self.store.sync("boot")
@@ -170,7 +170,7 @@ class Replica(Role["RegisterOptions"]):
         self.begin(read)
 
     async def on_write(self, write: Write) -> None:
-        """Begin a write. The request is saved during the first phase."""
+        """Begin a write, unless it is a duplicate. While the first phase runs, note on disk that it was seen."""
         if claim_request(self.store, write):
             round_ = self.begin(write)
             await self.store.sync("request")
@@ -189,8 +189,9 @@ class Replica(Role["RegisterOptions"]):
     async def retransmit(self, round_: Round) -> None:
         """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up.
 
-        Each try costs every replica two messages, so five tries of each round would sustain an overload. A new round
-        therefore continues the backoff of the oldest one, as TCP does for its next segment (Karn's algorithm).
+        Each try costs every replica two messages. If every new round began with the shortest wait, its many tries would
+        keep an overload going. A new round therefore continues the backoff of the oldest open round, as TCP does for
+        its next segment (Karn's algorithm).
         """
         deadline = self.now() + self.options.request_timeout
         oldest = next(iter(self.rounds.values()), round_)

@@ -92,7 +92,7 @@ class Server(Role[SingleOptions]):
         return self.node_id != self.nodes[0]
 
     async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
-        """Ask the node that has the data. If it refuses or does not answer, so does this node."""
+        """Pass a request on to the first node, and return its answer. Raises RpcError if it refuses or is silent."""
         return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), answer)
 
 

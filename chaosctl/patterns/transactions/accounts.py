@@ -1,4 +1,4 @@
-"""Bank and shop accounts: the data that the five transaction patterns change, and clients' requests for that.
+"""Bank and shop accounts: the data that the five transaction patterns change, and the requests of their clients.
 
 The bank has the accounts a0, a1, ..., which are spread over the nodes. A request changes several accounts, and each of
 these changes is called a *leg*. A transfer of 5 from a0 to a1 has two legs:
@@ -8,6 +8,8 @@ these changes is called a *leg*. A transfer of 5 from a0 to a1 has two legs:
 The shop keeps its goods in accounts too. An order of the item i0 at a price of 5 has four legs, on three nodes:
 
     {"wallet/c0": -5, "stock/i0": -1, "sold/i0": 1, "revenue/i0": 5}
+
+Such a mapping from accounts to amounts has the type `Effects`. The node that stores an account is its *holder*.
 
 The legs of a request add up to zero, so the checks can tell when a pattern creates or loses money or goods. Two-phase
 commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
@@ -68,9 +70,9 @@ class AuditOk(Message):
 
 
 VOTE_LOCK_TIMEOUT_S = 0.05
-"""How long a participant of XA or TCC waits for a locked row before it refuses.
+"""How long a participant of two-phase commit or TCC waits for a locked row before it refuses.
 
-Both have the same default, so that a comparison under contention shows their designs and not their timeouts.
+Both patterns share this default, so that a comparison under contention shows their designs and not their timeouts.
 """
 
 SWARM: dict[str, list[int | str]] = {
@@ -160,7 +162,7 @@ def legs_of(request: Transfer | Order, options: AccountOptions) -> Effects:
 
 
 def gid_of(request: Transfer | Order) -> str:
-    """Return an ID for the transaction of a request. If the request comes twice, it is the same."""
+    """Return the *gid* of a request: the global ID of its transaction. A duplicate request gets the same gid."""
     return f"{request.src}-{request.msg_id}"
 
 
@@ -193,7 +195,7 @@ async def open_accounts(role: Role[AccountOptions]) -> None:
 
 
 BALANCES = Table("account/", int, rows=6)
-"""For `Role.variables`."""
+"""The table of balances that `chaosctl play` draws. Roles list it in their `variables`."""
 
 
 def effects_text(effects: Effects) -> str:
@@ -227,7 +229,10 @@ async def apply_effects(transaction: Transaction, effects: Effects) -> None:
 
 
 async def find_objection(transaction: Transaction, effects: Effects, limit: int) -> str | None:
-    """Return why the effects must be refused, if a balance would be negative or above `limit` (0 means no limit)."""
+    """Return why the effects must be refused, or None if they can be applied.
+
+    They must be refused if a balance would become negative, or rise above `limit`. A limit of 0 means no limit.
+    """
     for account, amount in sorted(effects.items()):
         balance: int = await transaction.get(f"account/{account}", int, 0)
         if balance + amount < 0:

@@ -199,9 +199,9 @@ class Failure(NamedTuple):
 class ResourceManager(Role["MessageTransactionOptions"]):
     """Holds accounts, and produces and consumes messages about them.
 
-    A transfer has at most one consumer. An order has two: the stock produces, because it may refuse, and the payment
-    and the sale consume. If the customer has too little money, the message becomes a dead letter, and an operator must
-    decide.
+    A transfer has at most one consumer. For an order, the node with the stock is the producer, because only a producer
+    can refuse a request. The nodes that book the payment and the sale are the two consumers. If the customer has too
+    little money, the message becomes a *dead letter*: the broker stops delivering it, and an operator must decide.
 
     Rows: `account/`, `outcome/` (of transactions that began here), `inbox/` (messages that were consumed here).
     """
@@ -296,7 +296,7 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         return None
 
     async def commit_locally(self, forward: Forward, legs_by_node: dict[str, Effects]) -> None:
-        """Step 3, the local transaction: change the accounts and save the outcome, unless there is one."""
+        """Step 3, the local transaction: change the accounts and save a commit, unless an outcome is saved."""
         async with self.database.transaction("local") as transaction:
             if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
                 return  # The request came twice, or a check came first.
@@ -340,7 +340,9 @@ class ResourceManager(Role["MessageTransactionOptions"]):
     async def on_deliver_parcel(self, deliver: Deliver) -> None:
         """Consume a message, and confirm it when its effects are on disk.
 
-        Only a refusal is the message's fault. A consumer that waits for its database stays silent, as if it were down.
+        If the accounts cannot take the effects, answer `ConsumeFailed`, which uses up one of the message's tries. A
+        locked row or an unreachable database is not the message's fault. The consumer then stays silent, as if it were
+        down, and the broker repeats the delivery without counting it.
         """
         payload = deliver.payload
         try:
@@ -384,8 +386,8 @@ class ResourceManager(Role["MessageTransactionOptions"]):
 class StoredMessage(msgspec.Struct):
     """A message on the broker's disk. It is half until its transaction has committed.
 
-    `payloads`: those that are not consumed yet, each for another consumer. `failures`: how many deliveries a consumer
-    has failed.
+    `payloads` has one payload for each consumer that has not consumed its part yet. `failures` counts the deliveries
+    that a consumer has answered with `ConsumeFailed`.
     """
 
     gid: str
@@ -459,7 +461,10 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
         return any(self.store.get(f"{table}/{gid}", Any) is not None for table in ("message", "dead", "over"))
 
     async def check_until_decided(self, gid: str) -> None:
-        """Step 5: ask the producer for the outcome, for as long as the message is half."""
+        """Step 5: ask the producer for the outcome, for as long as the message is half.
+
+        `sign_of_life` lets `wait_for_next_try` (broker.py) end its wait as soon as an absent producer is heard again.
+        """
         await self.sleep(self.options.check_after)
         backoff = Backoff(self)
         sign_of_life = None
@@ -486,7 +491,11 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
         await self.deliver_until_answered(end.gid, stored.failures)
 
     async def deliver_until_answered(self, gid: str, failures: int) -> None:
-        """Step 6: send each consumer its part, until all have consumed it, or one more failure is counted."""
+        """Step 6: send each consumer its part, again and again, until all have consumed it.
+
+        `failures` is the message's count of failed deliveries when this call begins. If the count changes, this call
+        ends, because `on_consume_failed` then decides whether and when to deliver the message again.
+        """
         backoff = Backoff(self)
         sign_of_life = None
         is_repeated = failures > 0
@@ -567,7 +576,7 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
 
 
 DEFAULT_TRIES = 4
-"""RocketMQ tries 17 times in almost five hours. These fit into the grace period of an experiment."""
+"""Few enough tries to fit into the grace period of an experiment. RocketMQ tries 17 times, over almost five hours."""
 
 
 class MessageTransactionOptions(AccountOptions, frozen=True):

@@ -5,10 +5,10 @@ step after the other. If one fails, it asks for the compensations of the earlier
 locked between the steps, and nothing is reserved. The price: other clients see, and can spend, what a step has done
 before its saga ends, and a compensation may undo it again.
 
-The orchestrator saves the steps before the first one begins. After a crash, it continues forward, because a step that
-comes twice has one effect; or backward, if a step has failed before. Each participant keeps a fence, a row per saga
-that says whether its step was executed, refused or compensated. So a compensation without its step has no effect, and a
-step that comes after its compensation is refused.
+The orchestrator saves all steps before the first step begins. After a crash, it sends the steps again, which is safe
+because a repeated step has no second effect. If a step had already failed, it sends the compensations again instead.
+Each participant keeps a *fence*: a row per saga that says whether its step was executed, refused or compensated. So a
+compensation without its step has no effect, and a step that comes after its compensation is refused.
 
 A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
 transfer of 5 has the legs `{"a0": -5, "a1": 5}`.
@@ -81,7 +81,7 @@ class Step(msgspec.Struct):
 
 
 class Saga(msgspec.Struct):
-    """The steps, as they are on disk. `undo`: how many of them must be compensated, 0 while none has failed."""
+    """A saga as it is on disk. The first `undo` steps must be compensated, so `undo` is 0 until a step fails."""
 
     steps: list[Step]
     undo: int = 0
@@ -150,8 +150,9 @@ class Orchestrator(Role["SagaOptions"]):
     async def execute_steps(self, gid: str, saga: Saga, *, may_give_up: bool) -> RpcError | None:
         """Execute the steps in order. If one fails, decide to compensate, and return its error.
 
-        A step without an answer may be given up, except the last one. Other clients may have spent what the last step
-        gave, so it could not be compensated. It is repeated until it is answered.
+        With `may_give_up`, a step that stays unanswered counts as failed. The last step is the exception, and is
+        repeated until it is answered. It pays the money out, and other clients may spend that money at once, so the
+        step could not be compensated.
         """
         assert not saga.undo, "a saga that compensates executes no more steps"
         for number, step in enumerate(saga.steps, 1):
@@ -189,7 +190,10 @@ class Orchestrator(Role["SagaOptions"]):
         return RpcError(last_error.code, f"{step.participant} did not answer {tries} times", timer=last_error.timer)
 
     async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
-        """Decide to compensate, also the failed step, which may have been executed. This is on disk first."""
+        """Save the decision to compensate all steps up to `failed_step`, which counts from 1.
+
+        The failed step is included, because it may have been executed although no answer came.
+        """
         saga.undo = failed_step
         self.store.put(f"log/{gid}", saga)
         self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=[], cause=cause), durable=True)
@@ -283,8 +287,9 @@ class ResourceManager(Role["SagaOptions"]):
     async def refuse(self, gid: str) -> bool:
         """Save that the step is refused. Return False if it is too late: a duplicate has executed it meanwhile.
 
-        Without this, a duplicate could arrive when there is enough money, and execute a step that the orchestrator
-        was told had failed. This needs a transaction of its own, because the refusal rolled back that of the step.
+        Without a saved refusal, a duplicate could arrive when there is enough money, and execute a step that the
+        orchestrator was told had failed. Saving needs a new transaction, because the refusal has rolled back the step's
+        transaction.
         """
         async with self.database.transaction("refuse") as transaction:
             fence = await self.lock_fence(transaction, gid)
@@ -315,7 +320,7 @@ class ResourceManager(Role["SagaOptions"]):
         return fence == Fence.EXECUTED
 
     async def undo(self, transaction: Transaction, gid: str) -> None:
-        """Change the accounts back, as a transaction of its own: other clients have seen the step."""
+        """Change the accounts back. This is reported as a separate transaction, because the step has committed."""
         effects: Effects = await transaction.get(f"effects/{gid}", Effects, {})
         reversal = accounts.negate(effects)
         await accounts.apply_effects(transaction, reversal)

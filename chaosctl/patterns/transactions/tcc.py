@@ -6,9 +6,10 @@ reserved, the transaction manager decides to confirm, and the participants turn 
 decides to cancel, and they release them. Neither may be refused, so the manager repeats the decision until every
 participant has carried it out.
 
-The Try is the work itself, so the manager asks one participant after the other, as an application does. With N
-participants, a client waits for N round trips and N + 2 syncs. Two-phase commit needs one more round trip, because its
-work does not prepare, but only two syncs. Both answer the client before their second phase.
+The Try does the actual work, so the manager asks one participant after the other, as an application calls its services.
+With N participants, a client waits for N round trips and N + 2 syncs: one per Try, and two at the manager. Two-phase
+commit needs one more round trip, because it prepares in a separate step after the work. But its client waits for only
+two syncs, because all participants prepare at once. Both protocols answer the client before their second phase.
 
 Messages may be late or come twice. So each participant keeps a fence, a row per transaction that says how far it is
 there. The fence solves three problems. A step that comes twice must have one effect (idempotence). A Cancel may come
@@ -218,8 +219,8 @@ class TransactionManager(Role["TccOptions"]):
     async def cancel(self, gid: str, participants: list[str], cause: Cause) -> None:
         """Decide to cancel. This is on disk before the client hears of it.
 
-        All participants get the Cancel, also those that did not answer their Try: it may still arrive, or only its
-        answer was lost.
+        All participants get the Cancel, including those that did not answer their Try. Such a Try may still arrive, or
+        it may have succeeded and only its answer was lost.
         """
         self.write_log(gid, Phase.CANCELLING, participants)
         self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=participants, cause=cause), durable=True)

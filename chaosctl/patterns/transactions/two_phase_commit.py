@@ -9,13 +9,14 @@ in doubt: it may neither commit nor abort until it knows the decision. If all vo
 record. That write is the commit point: a crash before it aborts the transaction, and no crash after it can. The manager
 then tells the participants, until all of them have committed.
 
-So with N participants, a client waits for N round trips of work, one for the votes, and two syncs. Starting and ending
-a branch (XA START, XA END) travel with its work, and phase 2 comes after the answer. tcc.py counts in the same way.
+So with N participants, a client waits for N round trips of work, one round trip for the votes, and two syncs. The
+commands that start and end a participant's local transaction (XA START, XA END) travel with its work, and phase 2 comes
+after the answer to the client. tcc.py counts in the same way.
 
-Presumed abort: nothing is written about an abort. A transaction without a commit record is aborted, and a participant
-in doubt that asks about one is told so. So the record must be on disk before anyone hears of the commit, and must stay
-until the last participant has committed. A participant that only read has nothing to commit, and takes no part in phase
-2.
+*Presumed abort* means that nothing is written about an abort. If a participant asks about a transaction that the
+manager does not know, the answer is "abort". So the commit record must be on disk before anyone hears of the commit,
+and must stay until the last participant has committed. A participant that only read has nothing to commit, and takes no
+part in phase 2.
 
 A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
 transfer of 5 has the legs `{"a0": -5, "a1": 5}`. An operator can end the transactions in doubt at a participant without
@@ -235,8 +236,10 @@ class Transaction:
 
     `missing` has the participants that the manager waits for: in phase 1 for their vote, in phase 2 for their
     `Committed`. A participant that only read is removed from `participants` when it votes. `request` is None after a
-    restart, when no client can be answered any more. `work` has what is still to be sent, with its participant, and
-    `worked` the answers so far.
+    restart, when no client can be answered any more.
+
+    `work` has the `Work` messages that are not sent yet, as pairs of participant and message. `worked` has the `Worked`
+    message of each participant that has answered, to which `Prepare` or `Rollback` will be the reply.
     """
 
     gid: str
@@ -316,7 +319,10 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         await self.proceed(transaction)
 
     async def on_worked(self, worked: Worked) -> None:
-        """Take the next step. A participant that answers after the abort still has its rows locked, so tell it."""
+        """Note that a participant has done its work, and proceed.
+
+        If the transaction was aborted meanwhile, tell the participant to roll back, because its rows are still locked.
+        """
         transaction = self.transactions.get(worked.gid)
         if transaction is None:
             await self.reply(worked, Rollback(gid=worked.gid))
@@ -423,14 +429,14 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 
 
 class NotAskedToPrepare(Exception):
-    """Leaves the block of a local transaction, which rolls it back."""
+    """The manager has aborted, or was silent for too long. Raising this in a local transaction rolls it back."""
 
 
 class ResourceManager(Role["TwoPhaseCommitOptions"]):
     """Holds accounts in its database, and a ledger with a row for every transaction that changed them.
 
-    A participant that only reads writes nothing, and unlocks its rows when it votes. All others have locked theirs by
-    then, as two-phase locking demands.
+    A participant that only reads writes nothing, and unlocks its rows when it votes. Two-phase locking allows this,
+    because all other participants have taken their locks by then.
     """
 
     async def start(self) -> None:
@@ -466,7 +472,8 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
     async def on_work(self, work: Work) -> None:
         """Do the work, prepare when the manager asks for it, and vote. A second copy of the request changes nothing.
 
-        A copy that comes after the commit does the work again, but the manager never asks twice to prepare.
+        A copy that comes after the commit does the work again. But the manager never asks twice to prepare, so that
+        work is rolled back.
         """
         if work.gid in self.open_branches or work.gid in self.database.prepared():
             self.emit(Absorbed(gid=work.gid))
@@ -541,7 +548,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             self.spawn(self.inquire, gid, Backoff(self))
 
     async def inquire(self, gid: str, backoff: Backoff) -> None:
-        """Ask once, and carry out the decision. Without one, return when it is time for the next try."""
+        """Ask the manager once, and carry out its decision. If it has not decided yet, sleep until the next try."""
         manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
         self.emit(Asked(gid=gid))
         try:
@@ -598,8 +605,8 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
     async def report_contradiction(self, gid: str, outcome: Outcome) -> None:
         """Report a decision that contradicts what an operator decided here: a person must repair the damage.
 
-        Only the manager's first answer counts. Once it hears that this node committed, it deletes its record, and would
-        answer "abort".
+        Only the manager's first answer is compared with the operator's decision, because a later answer can mislead.
+        Once all participants have confirmed a commit, the manager deletes its record, and would answer "abort".
         """
         heuristic: str | None = self.store.get(f"heuristic/{gid}", str)
         if heuristic is None:

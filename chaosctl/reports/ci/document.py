@@ -33,7 +33,7 @@ AVAILABILITY_WINDOWS = 100
 
 MAX_TEXT_CHARS = 300
 MAX_THRESHOLDS = 8
-"""These two keep a `RunSummary` under 5 kB."""
+"""The limits on the length of texts and on the number of thresholds keep a `RunSummary` under 5 kB."""
 
 
 class MissedThreshold(msgspec.Struct, forbid_unknown_fields=True):
@@ -171,6 +171,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
     phases = Phases.of(run.recording)
     copied_keys = ("experiment", "seed", "runtime", "mechanism", "versions", "machine")
     copied_metadata: dict[str, Any] = {key: run.metadata.get(key) for key in copied_keys}
+    # A counterexample of `chaosctl verify` has made-up times, so its availability over time would mean nothing.
     has_true_times = not run.recording.info.setup.is_counterexample
     report = Report(
         schema=1,

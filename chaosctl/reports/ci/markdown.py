@@ -37,8 +37,9 @@ _MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 def render(run: StoredRun) -> str:
     """Return the report.
 
-    If the results are worse than the baseline, which holds the saved results of earlier runs, that comes first. If the
-    run's own verdict is as expected, the regression is the only news, and the rest is left out.
+    The run may have been compared with a baseline, which holds the saved results of earlier runs. If that comparison
+    did not pass, the report begins with it. If the run's own verdict is nevertheless as expected, the comparison is the
+    only news, and the rest is left out.
     """
     if not run.unmet_baseline:
         return _render_run(run)

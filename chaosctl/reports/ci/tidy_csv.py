@@ -3,8 +3,9 @@
     experiment,variant,seed,verdict,caveat,run,metric,phase,slice,value,unit,is_lower_bound
     split,split.toml,1,pass,,,availability,faults,minority,0.0,share,False
 
-`report`, `sweep` and `compare` share these columns, which docs/ci.md explains. Every run has a row for every value that
-any of the runs has. A run without that value thus shows as an empty cell, and does not vanish from a count.
+`report`, `sweep` and `compare` share these columns, which docs/ci.md explains. If any run has measured a value, every
+run gets a row for it. In a run that lacks the value, the cell is empty, so the run does not vanish from a count of
+rows.
 """
 
 import csv
@@ -51,8 +52,11 @@ class MeasuredRun:
     seed: int | None = None
     verdict: str = "broken"
     caveat: str = ""
+    """A reason to distrust the values: "incomplete" or "busy-machine". Empty if there is none."""
     run: str = ""
+    """The folder of the run, if it has one."""
     label: Sequence[LabelPart] = ()
+    """What sets this run's variant apart in a comparison, such as `clients=4`."""
     values: dict[MetricKey, Measurement] = field(default_factory=dict)
 
     def varied_cells(self) -> dict[str, object]:
@@ -94,7 +98,8 @@ def recorded_run(folder: Path) -> MeasuredRun:
         measured.caveat = "busy-machine" if run.verdict.disturbance else ""
     if not run.recording.complete:
         measured.caveat = "incomplete"
-    # A counterexample has made-up times, and the run of a search is only one of its instances.
+    # Leave out metrics that would mislead. A counterexample of `verify` has made-up times. And in the folder of a
+    # search, the metrics describe only one of the runs that the search has made.
     if run.metrics and not (info.setup.is_counterexample or search_result_file(folder)):
         for name, metric in run.metrics.items():
             for value in metric.values:

@@ -7,6 +7,9 @@ A check stops at the first wrong answer, which is often a stale read. A reader m
 And a run can pass every check although the system is worse off than before:
 
     But latency stayed high after crash: the median was 352 ms at the end, and 2.5 ms before the faults.
+
+This module also tells how a real program was crashed, if the crash struck at one of its file calls. Some of these runs
+are stepwise: they wait for the system to recover after each *step*, which is a group of faults that act together.
 """
 
 from collections.abc import Iterator, Sequence
@@ -42,16 +45,16 @@ MAX_CHAIN = 6
 """How many faults of one step a sentence names."""
 
 MAX_CALLS_CHARS = 400
-"""With long names, fewer file calls are listed, because the end of the sentence matters most."""
+"""The room for a list of file calls. The oldest calls are dropped, because those next to the crash matter most."""
 
 LASTING_RISE = 3
-"""Latency has stayed high if its median is this many times that before the faults."""
+"""Latency has stayed high if its median at the end is this many times its median before the faults."""
 
 DISTURBED_RISE = 20
-"""The same on a busy machine, whose load comes and goes."""
+"""The factor that replaces LASTING_RISE on a busy machine, whose own load can raise the latency."""
 
 MIN_RISE_NS = 10 * NS_PER_MS
-"""A smaller rise may be the noise of the machine."""
+"""The median must also rise by this much, because a smaller rise may be the noise of the machine."""
 
 MIN_ANSWERS = 10
 """A median of fewer answers says too little."""
@@ -61,7 +64,10 @@ LAST_SHARE = 0.2
 
 
 def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
-    """Return the faults behind the failed checks, without those that are only candidates."""
+    """Return the faults that caused the failed checks.
+
+    If any of several independent faults may have done a harm, none of them is blamed for that harm.
+    """
     faults: list[FaultPeriod] = []
     for _harm, cause in distinct_causes(run):
         if are_one_cause(run.recording, cause.faults):
@@ -70,7 +76,11 @@ def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
 
 
 def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
-    """Return how many writes are lost, unless none is, or the check that the report explains counts them itself."""
+    """Return how many acknowledged writes are lost, and where and when if that is known.
+
+    Return "" if no write is lost. `explained` is the failed check that the report explains. If that explanation is
+    already about lost writes, the result is "" as well.
+    """
     lost = overall_value(run, "lost-writes")
     if lost is None or not lost.value or explained.tells_loss:
         return ""
@@ -82,7 +92,10 @@ def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
 
 
 def _where_lost(recording: Recording) -> str:
-    """Return " on n3" if other nodes still have all these writes, so that the replicas have diverged."""
+    """Return words such as " on n3" if only some nodes have lost the writes, and otherwise "".
+
+    Every lost write must still exist on another node, which means that the replicas have diverged.
+    """
     visibility = visibility_of(recording)
     if not visibility.lost or visibility.is_guess:
         return ""
@@ -95,19 +108,20 @@ def _where_lost(recording: Recording) -> str:
 
 
 def _when_lost(run: StoredRun) -> str:
+    """Return a sentence that ties the first lost write to its fault, or "" if the run does not show which fault."""
     recording = run.recording
     losses = main_losses(recording)
     if not losses or not Phases.of(recording).faults:
         return ""
     write, _read, faults = losses[0]
-    one = "it" if len(visibility_of(recording).lost) == 1 else "the first of them"
+    which_write = "it" if len(visibility_of(recording).lost) == 1 else "the first of them"
     if not faults:
-        return f"Reads missed {one} before any fault."
+        return f"Reads missed {which_write} before any fault."
     if not are_one_cause(recording, faults):
         return ""
     if faults[-1].start_ns <= write.ended_ns < faults[-1].end_ns:
-        return f"{write.node} acknowledged {one} during {faults[-1].row.name}."
-    return f"Reads missed {one} after {describe_blamed(faults[-1], recording)}."
+        return f"{write.node} acknowledged {which_write} during {faults[-1].row.name}."
+    return f"Reads missed {which_write} after {describe_blamed(faults[-1], recording)}."
 
 
 def file_call_sentences(run: StoredRun) -> Iterator[str]:
@@ -131,9 +145,10 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
 
 
 def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
-    """Return the faults of the step to blame.
+    """Return the faults of the step to blame, or no faults if we cannot tell which step that is.
 
-    If only the final reads show the damage, it is the first step with a crash point, provided that all are alike.
+    If only the final reads show the damage, there may be no blamed fault. We then look at the steps that crashed a
+    program at a point. If they all use the same points, the first of these steps stands for them all.
     """
     recording = run.recording
     if blamed := blamed_faults(run):
@@ -147,6 +162,7 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
 
 
 def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
+    """Return a sentence that lists the last file calls of a node, and ends with the crash."""
     phase, step, side = split_point(reached.point)
     if file := torn_file(reached.point):
         step = f"sync {file}"
@@ -187,7 +203,11 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
 
 
 def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recording) -> str:
-    """Return the name of the earliest fault from which on the answers were slow between all faults."""
+    """Return the name of the fault after which the answers became slow for good.
+
+    `after` has the calls that were due after a fault had ended. We go backwards from the last fault, and look at the
+    calls between each fault and the next. While those calls were already slow, the blame moves to the earlier fault.
+    """
     faults = Phases.of(recording).faults
     culprit = faults[-1]
     until = len(after)

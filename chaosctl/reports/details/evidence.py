@@ -1,18 +1,18 @@
 """Explain a check that did not pass: the expectation, the evidence, the active fault, and the next step.
 
-A check's evidence is a list of findings, each a sentence with a time. All report formats show the same rows:
+A check supports its result with a list of facts. Each *fact* is an `Evidence` object: a sentence, usually with a time.
+All report formats show the same rows:
 
     expected   At most one node leads each term.
     evidence   4.500 s  n1 and n2 led term 1
     fault      partition "split" isolated n1 from 4.000 s to 6.000 s
     next       chaosctl report --transcript --from 0ms --to 4501ms raft
 
-The faults are those that the sequence diagram shows. The command prints the log around the last finding. It passes
-over the final reads if it can, because those only reveal damage that was done earlier.
+The row "fault" lists the same faults as the sequence diagram. The command in the row "next" prints the log around the
+last fact. It prefers a fact from before the run's final reads, because those reads only reveal earlier damage.
 """
 
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_A
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import end_of_run_ns
+from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.details.harms import distinct_causes, failed_checks
@@ -35,11 +35,11 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
-MAX_FINDINGS = 7
-"""Findings shown per check. verdict.json has all of them."""
+MAX_FACTS = 7
+"""How many facts are shown per check. verdict.json has all of them."""
 
-LAST_FINDINGS = 2
-"""How many of those are taken from the end, which shows the outcome."""
+LAST_FACTS = 2
+"""How many of the shown facts are taken from the end of a longer list, because the end shows the outcome."""
 
 
 class Explanation(msgspec.Struct, frozen=True):
@@ -49,11 +49,11 @@ class Explanation(msgspec.Struct, frozen=True):
     result: str
     why: str
     rows: list[tuple[str, str]]
-    """The label and text of "expected", "evidence" and "fault". Of the findings, only the first has the label."""
+    """The label and the text of each row. Each fact has a row, but only the first fact has the label "evidence"."""
     next_command: str
     """The command that shows more, if the check failed."""
     check: CheckResult
-    """For the drawings of the HTML report."""
+    """The whole result of the check, from which the HTML report makes its drawings."""
 
     def lines(self) -> Iterator[str]:
         """Yield everything but the name and the reason as plain lines."""
@@ -71,22 +71,27 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
 
 
 def _explain_harms(run: StoredRun) -> list[Explanation]:
-    """Explain lost writes and stale reads if a run has several causes, because a check cites only one example."""
+    """Return an extra explanation for each cause of lost writes or stale reads, if the run has several causes.
+
+    A check cites only one example. If a crash and a later partition have both lost writes, that example would show
+    only one of the two faults.
+    """
     causes = distinct_causes(run)
     if len(causes) < 2:
         return []
     explanations = []
-    for harm, (faults, miss) in causes:
-        if miss is None:
+    for harm, cause in causes:
+        # A miss is an acknowledged write, and a later read that lacks it. Other harm is explained by its own check.
+        if cause.miss is None:
             continue
-        write, read, _ = miss
+        write, read = cause.miss.write, cause.miss.read
         rows = [
             (
                 "evidence",
                 printable(f'{write.node} acknowledged "{request_words(write)}" at {time_text(write.ended_ns)}'),
             ),
             ("", printable(f"{read.node} answered a read without it at {time_text(read.ended_ns)}")),
-            ("fault", list_active_faults(faults, run.recording.info.nodes, end_of_run_ns(run.recording))),
+            ("fault", _list_faults(cause.faults, run.recording)),
         ]
         command = _transcript_command(run, write.invoked.time, read.ended_ns)
         why = printable(f"In all, {harm.text}. This is the first case after the fault below.")
@@ -97,52 +102,74 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
-    # The check `effects` follows a request through an application. A worker may still process the request long after
-    # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
-    flow = None
-    if name == "effects" and check.evidence:
-        with suppress(BadInput):  # A damaged log must not hide the verdict.
-            flow = first_request(run.recording, check)
-
+    flow = _cited_request_flow(run, name, check)
     has_failed = check.result == "fail"
+
     rows = []
-    as_drawn = check
     if has_failed:
         rows.append(("expected", _expectation_text(name, check)))
-        drawn_name, drawn = failure_to_draw(run, name, check)
-        if drawn_name == name:  # The row "fault" must agree with the diagram.
-            as_drawn = drawn
-    for number, text in enumerate(_finding_texts(check.evidence)):
+    for number, text in enumerate(_fact_texts(check.evidence)):
         rows.append(("evidence" if number == 0 else "", text))
-    rows.append(("fault", _faults_text(run.recording, as_drawn, flow)))
+    rows.append(("fault", _faults_text(run.recording, _as_in_diagram(run, name, check), flow)))
+    filled_rows = [(label, text) for label, text in rows if text]
 
     command = ""
     if flow is not None:
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
     elif has_failed:
         command = _next_command(run, check)
-    filled_rows = [(label, text) for label, text in rows if text]
     return Explanation(printable(name), check.result, printable(check.why), filled_rows, command, check)
+
+
+def _cited_request_flow(run: StoredRun, name: str, check: CheckResult) -> RequestFlow | None:
+    """Return the path through the application of the request that the check `effects` cites. Other checks get None.
+
+    A worker may still process a request long after the client has its answer. So for this check, the faults and the
+    transcript cover the request's whole path, and not just one moment.
+    """
+    if name != "effects" or not check.evidence:
+        return None
+    try:
+        return first_request(run.recording, check)
+    except BadInput:  # A damaged log must not hide the verdict.
+        return None
+
+
+def _as_in_diagram(run: StoredRun, name: str, check: CheckResult) -> CheckResult:
+    """Return the check's result with the evidence that its sequence diagram shows.
+
+    The diagram of a failed check may pick a clearer example than the check did, and the row "fault" must agree with
+    that example. If the diagram shows a different failure altogether, the check keeps its own evidence.
+    """
+    if check.result != "fail":
+        return check
+    drawn_name, drawn_check = failure_to_draw(run, name, check)
+    return drawn_check if drawn_name == name else check
 
 
 def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | None) -> str:
     """List the faults to blame, or return "" if nothing ties the evidence to a fault or a time."""
-    if not recording.faults or not any(finding.time_ns or finding.faults for finding in check.evidence):
+    if not recording.faults or not any(fact.time_ns or fact.faults for fact in check.evidence):
         return ""
-    # A check that follows a request may name no fault. Then those on the request's way are to blame.
-    faults = flow.faults if flow and not check.evidence[0].faults else excerpt_of_failure(recording, check).faults
+    if flow and not check.evidence[0].faults:
+        # The check cites a request but names no fault, so blame the faults that the request met on its path.
+        return _list_faults(flow.faults, recording)
+    return _list_faults(excerpt_of_failure(recording, check).faults, recording)
+
+
+def _list_faults(faults: Sequence[FaultPeriod], recording: Recording) -> str:
     return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
 
 
-def _finding_texts(findings: list[Evidence]) -> Iterator[str]:
-    """Yield at most MAX_FINDINGS findings, in order of time if all have one."""
-    if all(finding.time_ns is not None for finding in findings):
-        findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
-        if len(findings) > MAX_FINDINGS:
-            findings = findings[: MAX_FINDINGS - LAST_FINDINGS] + findings[-LAST_FINDINGS:]
-    for finding in findings[:MAX_FINDINGS]:
-        time = "" if finding.time_ns is None else time_text(finding.time_ns)
-        yield join_nonempty("  ", time, printable(finding.untimed_text or finding.text))
+def _fact_texts(facts: list[Evidence]) -> Iterator[str]:
+    """Yield at most MAX_FACTS facts, in order of time if every fact has a time."""
+    if all(fact.time_ns is not None for fact in facts):
+        facts = sorted(facts, key=lambda fact: fact.time_ns or 0)
+        if len(facts) > MAX_FACTS:
+            facts = facts[: MAX_FACTS - LAST_FACTS] + facts[-LAST_FACTS:]
+    for fact in facts[:MAX_FACTS]:
+        time = "" if fact.time_ns is None else time_text(fact.time_ns)
+        yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text))
 
 
 def _expectation_text(name: str, check: CheckResult) -> str:
@@ -159,12 +186,12 @@ def _expectation_text(name: str, check: CheckResult) -> str:
 
 
 def _next_command(run: StoredRun, check: CheckResult) -> str:
-    """Return the command for the transcript of the last finding, or without a time for that of the whole run."""
-    last = _last_finding(check, run.recording.info.end_ns)
+    """Return the command that prints the log around the last fact, or the whole log if no fact has a time."""
+    last = _last_fact(check, run.recording.info.end_ns)
     if last is None or not last.time_ns:
         return f"chaosctl report --transcript {run_argument(run)}"
 
-    # The transcript starts with the operations of that finding. For a stale read, it starts with the missed write.
+    # The transcript starts with the operations of that fact. For a stale read, it starts with the missed write.
     cited = set(last.operations)
     if check.contradiction and check.contradiction.missed is not None:
         cited = {check.contradiction.missed}
@@ -175,12 +202,12 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     return _transcript_command(run, min(starts_ns, default=last.time_ns), last.time_ns)
 
 
-def _last_finding(check: CheckResult, final_reads_ns: int) -> Evidence | None:
-    """Return the last finding before the final reads, or else the last of all. None if no finding has a time."""
+def _last_fact(check: CheckResult, final_reads_ns: int) -> Evidence | None:
+    """Return the last fact before the final reads, or else the last of all. None if no fact has a time."""
     by_time: dict[int, Evidence] = {}
-    for finding in check.evidence:
-        if finding.time_ns is not None:
-            by_time.setdefault(finding.time_ns, finding)
+    for fact in check.evidence:
+        if fact.time_ns is not None:
+            by_time.setdefault(fact.time_ns, fact)
     if not by_time:
         return None
     earlier_ns = [time_ns for time_ns in by_time if time_ns < final_reads_ns]

@@ -1,10 +1,13 @@
 """Lists the kinds of harm that a run has found or ruled out, each with the faults behind it.
 
-There are two sources. Each check declares its `Harm`. And some harm is also counted, which says more, and which shows
-harm that the design allows too. So a count takes the place of the words of a check that is `counted_as` it:
+A *harm* is what a failure does to clients or their data. We learn of harm in two ways. Each check declares the `Harm`
+that its failure means, such as "wrong answer". Some kinds of harm are also counted, such as stale reads.
+
+A count tells the reader more, so it replaces the words of a failed check that lists this count in `Harm.counted_as`. A
+count is also reported if no check forbids the harm, because the design allows it. For example:
 
     linearizable failed, 12 reads were stale      "12 of 90 reads stale"
-    linearizable failed, none was                 "wrong answer"
+    linearizable failed, no read was stale        "wrong answer"
     convergence failed, 12 reads were stale       "replicas that stay different", then the allowed stale reads
 """
 
@@ -25,7 +28,7 @@ from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 
 
 class BlamedFaults(NamedTuple):
-    """The faults that may have done a harm. It has none if the harm came before all faults."""
+    """The faults that may have done a harm. `faults` is empty if the harm came before all faults."""
 
     faults: tuple[FaultPeriod, ...]
     miss: Miss | None = None
@@ -37,10 +40,11 @@ class FoundHarm(NamedTuple):
 
     text: str
     check: str = ""
-    """The failed check that forbids it, if there is one."""
+    """The name of the failed check that forbids this harm, or "" if the harm was only counted."""
     causes: Sequence[BlamedFaults] = ()
-    """Only forbidden harm has any. Lost writes have several if more than one fault has lost some."""
+    """The faults behind the harm, if a check forbids it. Lost writes have one cause for each fault that lost some."""
     counted_as: CountedHarm | None = None
+    """The count that `text` reports, or None if `text` comes from a check."""
 
 
 def found_harms(run: StoredRun) -> list[FoundHarm]:
@@ -67,7 +71,10 @@ def found_harms(run: StoredRun) -> list[FoundHarm]:
 
 
 def ruled_out_harms(run: StoredRun) -> list[str]:
-    """Return phrases such as "no write lost", those first that the workload is about."""
+    """Return a phrase such as "no write lost" for each harm that the run has looked for and not found.
+
+    The harms that the workload is about come first, then the counts that are 0, and then the harms of other checks.
+    """
     checks = list(run.verdict.checks.values()) if run.verdict else []
     not_ruled_out = {check.harm.text for check in checks if check.harm and check.result is not Verdict.PASS}
     main: list[str] = []
@@ -77,7 +84,7 @@ def ruled_out_harms(run: StoredRun) -> list[str]:
             phrases = main if check.harm.is_main else others
             phrases.append(f"no {check.harm.text}")
 
-    if _counted_harms(run):  # Beside such harm, "no wrong answer" would mislead.
+    if _counted_harms(run):  # Next to a count of stale reads, for example, "no wrong answer" would mislead.
         others = []
     return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
 
@@ -93,7 +100,7 @@ def _counts_of_zero(run: StoredRun) -> list[str]:
 
 
 def is_about_consistency(check: CheckResult) -> bool:
-    """Return False for a check that only asks whether the system goes on."""
+    """Return whether a check is about correctness, as opposed to whether the system keeps serving."""
     return check.rank is not Rank.PROGRESS and not (check.harm and check.harm.is_outage)
 
 
@@ -111,7 +118,8 @@ def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, BlamedFaults]]:
         for cause in harm.causes:
             if all(cause.faults != known.faults for _, known in causes):
                 causes.append((harm, cause))
-    if not causes and (failed := failed_checks(run)):  # The system has only stopped.
+    # No harm has a cause if the failed checks only say that the system stopped serving.
+    if not causes and (failed := failed_checks(run)):
         name, check = next(iter(failed.items()))
         causes.append((FoundHarm(name, name), cause_of_check(run.recording, check)))
     return causes
@@ -128,7 +136,11 @@ def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
 
 
 def may_hide_loss(run: StoredRun) -> bool:
-    """Return whether no loss is proven, but reads missed writes that nobody saw again before they were overwritten."""
+    """Return whether writes may be lost although `lost-writes` counts none.
+
+    Suppose that a read misses a write, and that the value is overwritten before anyone sees it. We then cannot tell
+    whether the read was stale or the write was lost.
+    """
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost is None or stale is None:
         return False
@@ -136,7 +148,7 @@ def may_hide_loss(run: StoredRun) -> bool:
 
 
 def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
-    """Return the faults behind what a failed check cites, or all that may be behind it."""
+    """Return the faults that made a check fail. If the run does not single any out, return all that may have."""
     if check.has_exits:
         blamed = last_fault_before(first_exit_ns(recording) or 0, recording)
     else:
@@ -144,7 +156,8 @@ def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
     if blamed:
         return BlamedFaults(step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns))
 
-    # A system that does not serve again has no wrong answer to cite. Its plan ends with the step that did it.
+    # If the system never served again, the check has no wrong answer to cite. In a stepwise run, we then blame the step
+    # from which the system did not recover.
     for step in recorded_steps(recording):
         if check.overdue and not step.end.has_recovered:
             return BlamedFaults(step.faults)
@@ -153,7 +166,8 @@ def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
     if seen_ns is not None and last_fault_before(seen_ns, recording) is None:
         return BlamedFaults(())
     faults = Phases.of(recording).faults
-    if recording.info.has_real_programs and len(faults) > 1:  # We cannot follow the messages that led there.
+    # We cannot follow the messages of real programs back from the failure, so any fault may be the cause.
+    if recording.info.has_real_programs and len(faults) > 1:
         return BlamedFaults(faults)
     return BlamedFaults(tuple(excerpt_of_failure(recording, check).faults))
 

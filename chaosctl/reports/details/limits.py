@@ -1,4 +1,9 @@
-"""What a run has not tried, not checked or not seen, which limits what its pass means."""
+"""What a run has not tried, not checked or not seen, which limits what its pass means.
+
+A report prints these limits as notes. "Not tried" names faults that were left out or had no effect, "Not checked" names
+checks that did not run, and "Not seen" names traffic whose messages chaosctl could not label. Other notes tell which
+files were damaged, and which settings chaosctl chose during the run.
+"""
 
 from collections.abc import Collection, Iterator
 from itertools import product
@@ -65,7 +70,10 @@ def not_tried(recording: Recording) -> dict[str, str]:
 
 
 def blind_spots(recording: Recording) -> Iterator[str]:
-    """Yield what may have hidden a bug from the faults and the checks that did run. Not yet printable."""
+    """Yield a sentence for each thing that may have hidden a bug from the faults and the checks that did run.
+
+    The sentences may contain control characters, so the caller must pass them through `printable`.
+    """
     if events_of(recording, ScenarioLearned):
         yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."
     yield from _damage_notes(recording)
@@ -75,6 +83,7 @@ def blind_spots(recording: Recording) -> Iterator[str]:
 
 
 def _adaptations(recording: Recording) -> Iterator[str]:
+    """Yield a sentence for each setting that chaosctl chose during the run: the rate, and the length of faults."""
     for chosen in events_of(recording, RateChosen):
         unit = "iterations of the scenario" if events_of(recording, ScenarioLearned) else "operations"
         yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
@@ -86,7 +95,7 @@ def _adaptations(recording: Recording) -> Iterator[str]:
 
 
 def _damage_notes(recording: Recording) -> Iterator[str]:
-    """Yield which files were damaged, and whether their nodes served afterwards, which they need not."""
+    """Yield which files were damaged, and what became of their nodes. A damaged node is allowed to stop serving."""
     for node in sorted(damaged_nodes(recording)):
         damages = [event for event in events_of(recording, FileDamaged) if event.node == node]
         clauses = [describe_damage(damage) for damage in damages[:MAX_LISTED_DAMAGES]]
@@ -109,7 +118,11 @@ def _damage_notes(recording: Recording) -> Iterator[str]:
 
 
 def _sync_error_notes(recording: Recording) -> Iterator[str]:
-    """Yield a note if no power cut could show that a real program has ignored a failed sync."""
+    """Yield a note if the run made the syncs of a real program fail, but never cut its power meanwhile.
+
+    A program that ignores a failed sync seems to work, because it can still read what it wrote. Only a power cut on the
+    same node takes the unsynced data away, and so reveals the bug.
+    """
     if recording.info.subject_kind != "service":
         return
     errors, cuts = [], []

@@ -3,10 +3,13 @@
     Logged between partition (1.000 s) and the violation (2.140 s):
     2.013 s  n2  WARNING no heartbeat, promoting myself
 
-No rule here knows what a word means. Lines that are equal apart from numbers, IDs and paths have one *template*. A
-template is *routine* if the nodes print it all the time, as they do with an access log, and a *banner* if a
-starting node prints it as it did at its first start. Of the other lines between the fault and the violation,
-those come first that are rare, and that the nodes had not printed before any fault.
+We choose lines by how unusual they are, and never by keywords such as "error". Lines that are equal apart from numbers,
+IDs and paths have the same *template*. Two kinds of line are never quoted. A line is *routine* if the nodes print its
+template all the time, as in an access log. A line is a *banner* if a node prints it while starting, and its template
+was already printed when the run began.
+
+Of the other lines between the fault and the violation, we prefer lines whose template is rare, and was not printed
+before the first fault.
 """
 
 import json
@@ -110,9 +113,9 @@ class Quotes(NamedTuple):
     ranked: list[Quote]
     """At most MAX_QUOTES, the most telling first."""
     total: int
-    """Of all that could have been quoted."""
+    """The number of quotes that there would be without the limit of MAX_QUOTES."""
     is_thinned: bool
-    """Whether a full log has dropped lines by then."""
+    """Whether a log had reached its size limit, and dropped lines during this period."""
 
     def heading(self) -> str:
         text = f"Logged {self.period}"
@@ -157,7 +160,11 @@ def quotes_of(run: StoredRun) -> list[Quotes]:
 
 
 def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> MergedLogs:
-    """Return at most `limit` lines among the faults. Routine lines give way first, then those far from the failure."""
+    """Return at most `limit` lines of all nodes in order of time, with extra rows for the faults and violations.
+
+    If there are too many lines, we first drop routine lines, then lines with a frequent template, and then the lines
+    that are furthest from the failure. Quoted lines are dropped last.
+    """
     logs = _logs_of(run)
     windows = _windows_of(run)
     if not logs.lines:
@@ -209,11 +216,13 @@ def _marks(recording: Recording, windows: "list[_Window]") -> Iterator[LogRow]:
 
 
 class _Window(NamedTuple):
+    """The time span whose log lines may explain the failure of `check`. `period` describes the span in words."""
+
     check: str
     start_ns: int
     end_ns: int
     violation_ns: int | None
-    """None if the run does not show when the damage was done."""
+    """When the violation was seen, or None if the run does not show when the damage was done."""
     period: str
 
 
@@ -226,6 +235,11 @@ def _windows_of(run: StoredRun) -> list[_Window]:
 
 
 def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
+    """Return the window for one cause of the failed check `name`.
+
+    The window begins with the fault to blame, or else with the most likely fault, and ends with the violation. If we do
+    not know when the violation happened, the window ends at the next fault or at the end of the run.
+    """
     check = failed_checks(run).get(name, CheckResult(Verdict.FAIL))
     faults = Phases.of(run.recording).faults
     if cause.miss is None:
@@ -238,14 +252,17 @@ def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
     start_ns = 0
     since = "the start"
     if fault:
-        action = action_behind(fault, run.recording)  # A crash after an action may only bring out its damage.
+        # If an administrator's action came first in the same step, the window begins with that action. The action may
+        # have done the damage, which a later crash only brought out.
+        action = action_behind(fault, run.recording)
         start_ns, fault_name = (action.time, action.name) if action else (fault.start_ns, fault.row.name)
         since = f"{printable(fault_name, 40)} ({time_text(start_ns)})"
     if violation_ns is not None and violation_ns >= start_ns:
         period = f"between {since} and the violation ({time_text(violation_ns)})"
         return _Window(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
 
-    # A write is often lost only when its fault ends. What follows the next fault belongs to that one.
+    # The window reaches beyond the end of the blamed fault, because a write is often lost only when the fault ends. It
+    # stops at the next fault, because later lines are about that fault.
     if blamed:
         for later in faults:
             if later.start_ns > blamed.end_ns:
@@ -254,7 +271,11 @@ def _window_of(run: StoredRun, name: str, cause: BlamedFaults) -> _Window:
 
 
 def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
-    """Return when the violation was seen. None for an outage, the effects of an application, or a final read."""
+    """Return when the violation was seen, or None if the run shows no such moment.
+
+    An outage has no such moment. Neither has damage that is found only at the end of the run, by a final read or in the
+    effects of an application.
+    """
     if check.has_exits:
         return first_exit_ns(recording)
     if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
@@ -263,7 +284,11 @@ def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
 
 
 def _likely_fault(recording: Recording, check: CheckResult, violation_ns: int | None) -> FaultPeriod | None:
-    """Return the last fault before the violation. If only a final read or a threshold shows that, any may count."""
+    """Return the fault at which a window begins if no fault is blamed.
+
+    This is the last fault before the violation, or before the last evidence of an outage. If only a final read or a
+    threshold shows the failure, any fault may have caused it, so we return the first fault of the run.
+    """
     if violation_ns is not None:
         return last_fault_before(violation_ns, recording)
     if check.rank is not Rank.PROGRESS:
@@ -280,7 +305,7 @@ _Template = tuple[str, ...]
 class _Logs(NamedTuple):
     lines: list[LogLine]
     templates: list[_Template]
-    """Of each line."""
+    """The template of each line, in the order of `lines`."""
     by_template: dict[_Template, list[LogLine]]
     routine: set[_Template]
     first_fault_ns: int
@@ -301,7 +326,10 @@ def _logs_of(run: StoredRun) -> _Logs:
 
 
 def _templates_of(lines: Iterable[LogLine]) -> list[_Template]:
-    """Return the words of each line, with one "#" in place of each run of values."""
+    """Return the template of each line: its words, with one "#" in place of consecutive numbers, IDs and paths.
+
+    For example, "lost peer 10.0.0.2:80" has the template ("lost", "peer", "#").
+    """
 
     @cache
     def words_of(text: str) -> _Template:
@@ -320,7 +348,11 @@ def _templates_of(lines: Iterable[LogLine]) -> list[_Template]:
 
 
 def _generalize(templates: list[_Template]) -> dict[_Template, _Template]:
-    """Map templates of which many differ in only one word to the template that has "#" for that word."""
+    """Return a more general template for each template that differs from many others in the same single word.
+
+    This finds values without digits. If there are MIN_VARIANTS lines such as "deleted key apple" and "deleted key
+    pear", they all get the template ("deleted", "key", "#").
+    """
     compared = [words for words in dict.fromkeys(templates) if 1 < len(words) <= MAX_TEMPLATE_WORDS]
     variants = defaultdict(list)
     for words in compared[:MAX_COMPARED_TEMPLATES]:
@@ -338,7 +370,11 @@ def _generalize(templates: list[_Template]) -> dict[_Template, _Template]:
 
 
 def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
-    """Return whether the nodes print these lines of one template whether or not anything is wrong."""
+    """Return whether the nodes print these lines of one template whether or not anything is wrong.
+
+    Any of three signs is enough: a node prints the template often and already repeated it before the first fault, a
+    node prints it at regular intervals, or it appears before the first fault and in most seconds of the run.
+    """
     if lines[0].text.startswith(DROPPED_PREFIX):
         return False
     times_by_node = defaultdict(list)
@@ -376,7 +412,11 @@ def _start_spans(recording: Recording) -> dict[str, list[Span]]:
 
 
 def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) -> Quotes | None:
-    """Return the most unusual lines of a window, or None if it has only routine lines and banners."""
+    """Return the most unusual lines of a window, or None if it has only routine lines and banners.
+
+    The lines of one node with one template form a group, which gives at most one quote. Each group gets a score for its
+    *dullness*, and the groups with the lowest scores are quoted.
+    """
     groups: defaultdict[tuple[str, _Template], list[LogLine]] = defaultdict(list)
     is_thinned = False
     for line, template in zip(logs.lines, logs.templates, strict=True):
@@ -396,7 +436,8 @@ def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) 
     for (_, template), lines in messages.items():
         is_known = logs.by_template[template][0].time < logs.first_fault_ns  # Such as what each election prints.
         is_frequent = len(lines) > MAX_RARE_COUNT
-        # Each of these costs a point, and so does each node that has printed the same before.
+        # A group gets a point if its template is known from before the faults, a point if it is frequent, and a point
+        # for each other node that printed the template earlier in the window.
         dullness = int(is_known) + int(is_frequent) + nodes_by_template[template]
         by_dullness[dullness].append(lines)
         nodes_by_template[template] += 1
@@ -406,13 +447,13 @@ def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) 
     def distance_to_quotes_ns(alike: list[LogLine]) -> int:
         return min((abs(alike[0].time - quote.line.time) for quote in quotes), default=0)
 
-    for _, equals in sorted(by_dullness.items()):
+    for _, equally_dull in sorted(by_dullness.items()):
         # Begin next to the violation, or else next to the fault. Then spread out, so that no burst takes all rows.
         if window.violation_ns is not None:
-            equals.reverse()
-        while equals and len(quotes) < MAX_QUOTES:
-            lines = max(equals, key=distance_to_quotes_ns)
-            equals.remove(lines)
+            equally_dull.reverse()
+        while equally_dull and len(quotes) < MAX_QUOTES:
+            lines = max(equally_dull, key=distance_to_quotes_ns)
+            equally_dull.remove(lines)
             text = printable(_message_of(lines[0].text), MAX_QUOTE_CHARS)
             quotes.append(Quote(lines[0], text, len(lines), list(messages.values()).index(lines)))
     return Quotes(window.period, quotes, len(messages), is_thinned) if quotes else None

@@ -1,9 +1,9 @@
-"""Tells which nodes could not serve, which availability does not show if clients were served elsewhere.
+"""Tells which nodes could not serve. Availability hides such nodes if their clients were served by other nodes.
 
     Some nodes could not serve: n2 refused 45 of 45 operations, n3 2 of 50. Clients moved 46 operations to another node.
 
 A node *refuses* an operation here if it answers that it cannot serve now and has changed nothing. A correct "no", such
-as that to a cas from a wrong value, does not count.
+as the answer to a compare-and-set that expected the wrong value, does not count.
 """
 
 from collections import Counter
@@ -19,7 +19,7 @@ from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.1
-"""From this share of the operations on, a status belongs on the first screen. An election causes fewer."""
+"""An HTTP status gets a hint if at least this share of the operations ended in it. An election fails fewer."""
 
 MIN_NOTABLE_COUNT = 5
 
@@ -44,18 +44,20 @@ def refusals_note(recording: Recording) -> str:
 
 
 def undeclared_status_hints(recording: Recording) -> Iterator[str]:
-    """Name the key `refused` if many operations ended in an HTTP status, such as the 503 of a standby.
+    """Yield a hint to set `refused` if many operations ended in one HTTP status, such as the 503 of a standby.
 
     Only the user knows whether that status means that nothing was changed. If we assumed so, a write that took effect
     after all would count against the service.
     """
     if recording.info.load.client_kind != "failover":
         return
-    if events_of(recording, ScenarioLearned):
-        return  # The requests of a scenario have no table in the file.
     calls = _sent_calls(recording)
+    if scenarios := events_of(recording, ScenarioLearned):
+        # The requests of a scenario have no table in the experiment file, so there is no place for `refused`.
+        calls = [call for call in calls if call.invoked.f in scenarios[0].other_operations]
     sent = Counter(call.invoked.f for call in calls)
-    # A read has moved on whatever its status was, so the key would not help it.
+    # Leave out the operations that already count as refused, because the key would not help them. For example, a client
+    # takes a failed read to another node whatever the status was.
     unanswered = (call for call in calls if not call.is_answered)
     unmoved = (call for call in unanswered if call.last.status and call.error != CANNOT_SERVE)
     failed = Counter((call.last.status, call.invoked.f) for call in unmoved)

@@ -119,7 +119,7 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
 
 
 def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
-    """Return the phases and rows of the metrics table: the main metrics, or with `show_all` all, also by side.
+    """Return the table of the main metrics. With `show_all`, it has every metric, and rows for sides and faults.
 
     Values per node and per operation are only in `--json --all`. A run without faults has a single phase.
     """
@@ -227,7 +227,7 @@ def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
 def problem_lines(run: StoredRun) -> list[str]:
     """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
     lines = []
-    if run.verdict:  # Otherwise the report gives these notes as the reasons why there is none.
+    if run.verdict:  # Without a verdict, the report already gives these notes as the reasons for its absence.
         lines += [printable(note) for note in run.recording.notes]
     for fault in run.recording.faults:
         if fault.phase == "never":
@@ -252,7 +252,7 @@ def _problem_counts(counts: object) -> str:
 def _first_of_each_problem(run: StoredRun) -> list[str]:
     """Return, for each node and problem, when it was first seen, with the reason and the line."""
     first_occurrences: dict[tuple[str, str], str] = {}
-    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already states that one.
+    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already tells of a reached limit.
     for problem in events_of(run.recording, *kinds):
         if details := [detail for detail in (problem.why, problem.line) if detail]:
             text = ": ".join([problem.name, *details])
@@ -285,5 +285,8 @@ def unit_of(run: StoredRun, metric: str) -> str:
 
 
 def time_share_words(run: StoredRun, metric: str) -> str:
-    """Return the words to put after a share that a reader would otherwise take for one of operations, or ""."""
+    """Return the words which say that availability is a share of the clients' time, or "" if none are needed.
+
+    Availability is a share of time if the workload has no rate. A reader would otherwise assume a share of operations.
+    """
     return OF_CLIENT_TIME if metric == "availability" and run.recording.info.load.is_closed_loop else ""

@@ -1,9 +1,12 @@
-"""Tells why operations were not served. The first screen names only a default timeout that is to blame.
+"""Tells why operations were not served, in tables with a row for each reason.
 
     142  47.3 %  gave up after `request_timeout`, 400 ms, a default.
 
-Availability has two values that a reader looks at, and they count different operations. That of the whole run leaves
-out the grace period, and only that during faults counts an answer that had to wait for the end of its fault.
+There is a table for the whole run and a table for the time during faults, because their availabilities count different
+operations. The availability of the whole run leaves out the grace period. The availability during faults also counts an
+operation as unserved if its answer had to wait for the end of the fault.
+
+The first screen of a report has no such table. It names a reason only if a default timeout is to blame.
 """
 
 from math import isclose
@@ -45,7 +48,7 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
 
 
 def costly_default(run: StoredRun) -> str:
-    """Return a clause about the timeout that has cost the most availability, if nobody has set it. Otherwise ""."""
+    """Return a clause if the main reason for unserved operations is a timeout left at its default. Otherwise ""."""
     for main, *_ in reasons_by_phase(run).values():
         is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
         if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
@@ -102,7 +105,10 @@ def _quote(reason: UnservedReason) -> str:
 
 
 def _time(reason: UnservedReason) -> str:
-    """Return "`retry`, 100 ms, a default", and before it how long the wait was, if that differs."""
+    """Return the timeout that ended a wait, such as "`retry`, 100 ms, a default".
+
+    If the wait was not as long as the option says, the text begins with its length, as in "twice `retry`, 100 ms".
+    """
     waited_s = reason.seconds or 0.0
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds
     setting = f"`{printable(reason.option)}`, {_duration(value_s)}"

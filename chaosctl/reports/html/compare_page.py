@@ -2,9 +2,10 @@
 
 It is rendered from the command's JSON document, which calls each variant a column. From the top, the page has:
 
-- the answer;
-- all variants over one time axis. Without faults, that says little, and comes after the table;
-- a chart of each metric that differs most: curves if a number took three values or more, and otherwise bars;
+- the answer, which is a few sentences about the largest differences;
+- all variants over one time axis, with a *strip* for each series, such as a fault, availability or stale reads.
+  Without faults, this picture says little, so it comes after the table;
+- a chart of each metric that differs most: curves if a numeric setting took three values or more, and otherwise bars;
 - a table with the median of each metric over the seeds;
 - the table again, with each variant's difference from the first. It starts collapsed.
 
@@ -69,7 +70,11 @@ TOTALS = (
     ("stale reads", ("stale-reads", "all"), "of all reads"),
     ("lost writes", ("lost-writes", "all"), "in all"),
 )
-"""The name of a series, the metric that stands beside it, and its words. The first one that was measured counts."""
+"""Which number to print beside the strip of a series.
+
+Each entry has the name of the series, the key of a metric (its name, phase and slice), and the words that follow the
+number. If a series has several entries, we use the first whose metric was measured.
+"""
 
 
 def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
@@ -111,7 +116,7 @@ def _header(document: CompareDocument) -> Header:
     notes = compare_text.column_notes(document)
     meanings = compare_text.label_meanings(document)
     if answer and exit_code == ExitCode.PASSED:
-        has_failure = any(map(_has_failed, document["columns"]))  # An expected one must not look green.
+        has_failure = any(map(_has_failed, document["columns"]))  # Even an expected failure must not look green.
         heading = Headline("fail" if has_failure else "pass", "", " ".join(answer[:2]))
         return Header(heading, exit_code, [*answer[2:], *notes], str(headline), meanings)
     return Header(headline, exit_code, [*answer, *notes], remarks=meanings)
@@ -138,6 +143,7 @@ def _row_texts(rows: Iterable[ComparisonRow]) -> list[tuple[str, ...]]:
 
 
 def _timelines(document: CompareDocument) -> Timelines:
+    """Return the strips of all variants. An *anomaly* is a series that counts harm, such as stale reads."""
     columns = document["columns"]
     window_ns = to_ns(document["window_s"])
     anomaly_peaks: dict[str, float] = {}  # The same anomaly has the same scale in all variants.
@@ -213,7 +219,10 @@ def _metric_charts(document: CompareDocument) -> Iterator[BarChart | LineChart]:
 
 
 def _plotted_metrics(document: CompareDocument) -> list[ComparedMetric]:
-    """Return the metrics that the user named, then those of the answer. Without any, those that vary in the table."""
+    """Return the metrics that get a chart: first those that the user named, then those that differ most.
+
+    If there are neither, return the metrics of the table whose medians are not all equal.
+    """
     in_answer = [contrast.metric for contrast in compare_answer.main_contrasts(document)]
     in_table = list(compare_text.select_metrics(document))
     metrics = []
@@ -250,7 +259,11 @@ def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[
 
 
 def _varied_number(columns: Sequence[ColumnSummary]) -> int | None:
-    """Return the position in the labels of the number that has the most values, or None if none has three."""
+    """Return which part of the variants' labels to use as the x axis of line charts, or None to draw bars.
+
+    A label has a part for each varied setting, as in "lossy clients=4". We choose the numeric setting with the most
+    values, and it must have at least three.
+    """
     counts = {}
     labels = [column["label"] for column in columns]
     for position, parts in enumerate(zip(*labels, strict=True)):

@@ -61,7 +61,10 @@ from chaosctl.support.text import printable
 T = TypeVar("T")
 
 TONES = ("fail", "unknown", "expected", "pass")
-"""The CSS classes of verdicts, in the order of the page. Only the last two are as expected."""
+"""The CSS classes of verdicts, in the order of the page.
+
+"expected" is a failure that the experiment expects. Only "expected" and "pass" are listed under "As expected".
+"""
 
 DAMAGE = (ChaosctlError, OSError, ValueError, LookupError, TypeError, ArithmeticError)
 """What reading a result may raise. A file of the right shape can still hold nonsense, such as an unknown exit code."""
@@ -75,11 +78,11 @@ class IndexEntry:
     tone: str
     reason: str
     tested: str
-    """What made it, and when."""
+    """A line that says what was tested or which command ran, and when."""
     page: Path | None = None
     metrics: Sequence[trends.Trend] = ()
     origin: str = ""
-    """The file and the options."""
+    """The experiment file and the options that made the result. Shown only if several entries have the same name."""
 
     @property
     def is_expected(self) -> bool:
@@ -87,7 +90,11 @@ class IndexEntry:
 
 
 GetPage = Callable[[Path, Sequence[Path], Callable[[], str]], Path | None]
-"""Takes the file of a page, its sources and a function that renders it. Returns the file, if that may be linked."""
+"""A function that brings the page of an entry up to date.
+
+It takes the path of the page, the result files that the page shows, and a function that renders the page. It returns
+the path, or None if there is no current page to link to.
+"""
 
 ReadEntry = Callable[[Path, GetPage], IndexEntry]
 
@@ -130,13 +137,15 @@ def has_only_searches(results: Path) -> bool:
 
 def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
     """Yield each run folder or document that gets an entry, with the function that reads it."""
-    last_runs: list[Path] = []  # A command may have run one file twice, and its exit code reports both.
+    # Normally, only the newest run of each origin gets an entry. But the last command may have run one file twice, and
+    # its exit code covers both runs, so each of its unexpected runs gets an entry too.
+    last_runs: list[Path] = []
     with suppress(BadInput):
         last_runs = read_last_command(results).folders(results)
     for experiment in sorted(results.glob("*")):
         if experiment.is_symlink():
             continue
-        with suppress(OSError):  # We may not even look inside, so it is not ours.
+        with suppress(OSError):  # A folder that we cannot look into is not ours.
             runs = runs_of(experiment)
             searches = [run for run in runs if search_result_file(run)]
             plain = [run for run in runs if run not in searches]
@@ -204,7 +213,7 @@ def _of_same_file(runs: Sequence[Path], newest: Path) -> list[Path]:
 
 
 def _with_baseline(entry: IndexEntry, baseline: BaselineComparison | None) -> IndexEntry:
-    """Let a comparison that did not pass overrule a result that is as expected."""
+    """Return the entry with the verdict of its baseline comparison, if only that comparison went wrong."""
     if baseline is None or baseline.verdict == "pass" or not entry.is_expected:
         return entry
     tone = baseline.verdict
@@ -262,7 +271,7 @@ def _newest_comparisons(folder: Path) -> Iterator[Path]:
     """Yield the newest document for each set of variants. All comparisons share one folder."""
     newest: dict[object, Path] = {}
     for file in sorted(folder.glob("*/compare.json"), key=lambda file: file.parent.name):
-        if not file.parent.is_symlink():  # `latest`
+        if not file.parent.is_symlink():  # Skip the link `latest`.
             try:
                 columns = _read(safe_join(file.parent, file.name), CompareDocument)["columns"]
                 variants = [(column["experiment"], column["label"], column["set"]) for column in columns]

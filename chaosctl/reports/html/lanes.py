@@ -5,8 +5,9 @@
 
 A history is linearizable if one order of its operations, consistent with their times, explains every answer. If there
 is none, the check reports a contradiction, with the longest valid order that it found. The bars are numbered in that
-order. One operation is "stuck": it cannot come next, because of those that are "involved". Above, the read is stuck,
-because the second write ended before it began. Tooltips give the state after each operation.
+order. One operation is "stuck": it cannot come next in the order. The operations that rule it out are "involved".
+Above, the read is stuck, because the second write ended before the read began.
+Tooltips give the state after each operation.
 
 Each operation has two rows in the history: its invocation and its completion. The horizontal axis shows the order of
 these rows, not time. So we can stretch a bar until its label fits, and the same operations still overlap.
@@ -34,7 +35,7 @@ MAX_OPERATIONS = 12
 """A drawing of this size fits on a page."""
 
 MAX_LABEL_CHARS = 26
-"""The tooltip has the full text."""
+"""A longer label is cut short. Its tooltip has the full text."""
 
 MAX_TITLE_CHARS = 160
 MAX_CLIENT_CHARS = 14

@@ -1,9 +1,11 @@
 """The *log* of a page: all operations, messages, faults and captioned events of a run, as steps of a diagram.
 
-The first diagram chooses a few steps. The log chooses none, so that the reader can: a click on a line of the timeline
-shows the steps around its time, and a click on an operation shows those that it caused.
+The sequence diagram with which a page opens shows only a few chosen steps. The log has all steps, so that the reader
+can choose: a click on a line of the timeline shows the steps around its time, and a click on an operation shows the
+steps that the operation caused.
 
-A page has room for MAX_RECORDS. Of a longer run, the log has an equal part around each line of the timeline.
+A *record* is one line in the run's files of operations, messages, events and faults. A page has room for MAX_RECORDS.
+If a run has more, the log keeps an equal number of records around each line of the timeline, with gaps in between.
 """
 
 from collections import deque
@@ -22,6 +24,7 @@ from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.reports.sequence.arrows import MIN_LATE_NS
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.excerpt import Excerpt
 from chaosctl.reports.sequence.notes import Notes
@@ -37,22 +40,19 @@ from chaosctl.reports.sequence.threads import (
     work_id,
 )
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
-from chaosctl.support.units import END_OF_TIME, NS_PER_MS
+from chaosctl.support.units import END_OF_TIME
 
 MAX_RECORDS = MAX_TOTAL_ROWS
-"""Lines of the run's four files: as many as `entries_between` reads at once. A message takes two."""
+"""The most records that a log holds, which is all that `entries_between` reads at once. A message takes two."""
 
 MAX_LIFELINES = 60
-
-MIN_LATE_NS = 20 * NS_PER_MS
-"""A message that a fault delayed for longer gets a second row where it arrives."""
 
 
 class Part(NamedTuple):
     """Consecutive steps of a run."""
 
     gap_before_ns: tuple[int, int] | None
-    """The times of the first and the last record that the log lacks before them."""
+    """The start and the end of the gap that precedes these steps, or None if no record is left out there."""
     steps: Sequence[Step]
 
 
@@ -62,7 +62,7 @@ class StepLog(NamedTuple):
     diagram: Diagram
     parts: list[Part]
     outside: list[Step]
-    """The request and the answer of each operation that the reader can click, where the parts lack them."""
+    """The requests and answers that fall into a gap, but belong to an operation that the reader can click."""
 
 
 def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
@@ -129,16 +129,21 @@ def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
 
 
 class _Excerpt(NamedTuple):
+    """The consecutive records from which a `Part` is made."""
+
     gap_before_ns: tuple[int, int] | None
     records: list[Row]
 
 
 def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
-    """Return an equal number of records before and after each time. The last excerpt may have only a gap."""
+    """Return an equal number of records before and after each of these times.
+
+    If the log ends in a gap, the last excerpt has that gap and no records.
+    """
     upcoming = deque(sorted(set(times_ns)) or [0])
     half = MAX_RECORDS // (2 * len(upcoming))
     excerpts = [_Excerpt(None, [])]
-    recent: deque[Row] = deque()  # These are kept if one of the times follows soon enough.
+    recent: deque[Row] = deque()  # The latest records, which we keep if one of the times follows soon enough.
     gap_ns: tuple[int, int] | None = None
     wanted = 0  # How many more records to keep after the time that was passed last.
     for record in rows_in_order(recording):
@@ -177,7 +182,11 @@ def _steps_of(recording: Recording, records: Sequence[Row]) -> Iterator[Step]:
 
 
 class _Steps:
-    """Draws every entry. The messages of a client are drawn as its operations, unless they were lost."""
+    """Turns the entries of a log into arrows and notes.
+
+    The messages between a client and a node get no arrows of their own, because the arrows of the operation stand for
+    them. The exception is a lost reply, which the operation does not show.
+    """
 
     def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
         self._info = recording.info
@@ -202,7 +211,8 @@ class _Steps:
                 self._requests[message.thread] = message
             if row.dest in self._clients and message.delivered_ns is not None:
                 self._replies[message.thread] = message
-            # An application's messages carry the ID of their request, and that holds for their whole exchange.
+            # If a message of an application carries the ID of a request, its whole exchange belongs to that request. An
+            # exchange is one transaction, or one call with its answer.
             for request_id in row.ids:
                 if request_id in operation_by_id:
                     self._by_exchange[row.connection, row.exchange] = operation_by_id[request_id]
@@ -231,7 +241,7 @@ class _Steps:
         if reply and (reply.delivered_ns or 0) > call.ended_ns:
             reply = None  # The client had given up.
         if reply and reply.row.process in call.last.refused_by:
-            reply = None  # The operation had moved on.
+            reply = None  # This node refused, and the client took the operation to another node.
         words = sent_words(call) if row.type == "invoke" else answer_words(call)
         arrow = Arrow(
             time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_of_request=True, operation=index
@@ -288,6 +298,7 @@ class _Steps:
 
 
 def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
+    """Return the arrow with what became of its message: it was lost, is still on its way, or has arrived."""
     if message.lost_because:
         return replace(arrow, lost=frozenset(arrow.receivers))
     if message.delivered_ns is None:  # The run or the excerpt ends first.
@@ -306,4 +317,5 @@ def _clients(recording: Recording) -> set[str]:
 
 
 def _operation_of(thread: Thread) -> int | None:
+    """Return the index of a thread's operation, or None. A negative thread is one whose operation we missed."""
     return thread if thread is not None and thread >= 0 else None

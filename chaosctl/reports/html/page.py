@@ -1,9 +1,10 @@
 """The HTML page of a run folder.
 
 For an ordinary run, templates/run.html.j2 shows the verdict, the answers, a sequence diagram beside the timeline,
-charts over time, the evidence, and all metrics. A search that has made the run brings its own page.
+charts over time, the evidence, and all metrics. If `explore` made the run, its result renders the page instead.
 
-This module collects their values. `render_template` copies the CSS and JavaScript into a page, so that it is one file.
+This module collects the values for the template. `render_template` copies the CSS and JavaScript into the page, so
+that the page is a single file.
 """
 
 from functools import cache
@@ -132,7 +133,11 @@ def _run_page(run: StoredRun) -> str:
 
 
 def _title(run: StoredRun, summary: Summary) -> str:
-    """Return the verdict of the run, or that of its comparison with a baseline if that is the worse news."""
+    """Return the title of the page, which normally has the verdict of the run.
+
+    The comparison with a baseline takes the title if it found a regression, or if the run was as expected but could not
+    be compared.
+    """
     baseline = run.unmet_baseline
     if baseline and (baseline.worse or summary.is_expected):
         return f"{baseline.verdict}: {baseline_text.title(baseline)}"

@@ -108,7 +108,7 @@ def _band(fault: FaultPeriod, scale: Scale) -> Band:
 RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
 """The CSS class of each result, in drawing order: failures lie on top of successes.
 
-A lost write has the point of its result too, and "lost" is a ring around that.
+A lost write is drawn twice: as an ordinary point, and as a ring of the class "lost" around that point.
 """
 
 RESULT_LABELS = SLICE_LABELS | {
@@ -185,7 +185,7 @@ class PlotPoint(NamedTuple):
     x: float
     y: float
     call: Call | None
-    """None for a message that a broker lost."""
+    """The operation, or None if the point stands for a message that a broker lost."""
 
     @property
     def text(self) -> str:
@@ -243,7 +243,10 @@ def _result_of(call: Call, demand: Demand) -> str:
 
 
 def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[PlotPoint]:
-    """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
+    """Yield a point for each write that `lost-writes` counts.
+
+    A message that a broker lost has no latency, so its point lies at the top of the plot.
+    """
     measured = overall_value(run, "lost-writes")
     if measured is None or not measured.value:
         return
@@ -295,7 +298,10 @@ class AvailabilityRow(NamedTuple):
 
 
 def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
-    """Return availability over time: for all clients, then for those of each node, the worst if many."""
+    """Return availability over time: a row for all clients, and then a row for the clients of each node.
+
+    If there are more than MAX_NODES nodes, only the least available nodes get a row.
+    """
     calls = workload_calls(recording)
     used_nodes = {call.home for call in calls}
     nodes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in used_nodes]
@@ -321,7 +327,7 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
 
 
 def outage_spans(recording: Recording, scale: Scale) -> Iterator[AvailabilitySpan]:
-    """Yield the outages of the system. Availability hides those that clients have waited out."""
+    """Yield the outages of the system. Availability does not show an outage that ends before clients time out."""
     for outage in notable_outages(outages_of(recording).of_system):
         left, right = scale.x(outage.start_ns), scale.x(min(outage.end_ns, scale.end_ns))
         text = f"{span_text(outage.seconds)} from {time_text(outage.start_ns)}"

@@ -31,7 +31,7 @@ from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 
 CHAR_WIDTH = 6
-"""Of a tick's label, in SVG units."""
+"""The width of one character in the label of a tick, in SVG units."""
 
 MAX_LOG_TICKS = 8
 
@@ -100,5 +100,5 @@ def _y_axis(plot: Plot) -> tuple[Axis, list[float]]:
         ticks = [number for number in round_numbers if low <= number <= high]
         stride = math.ceil(len(ticks) / MAX_LOG_TICKS)
         return plot.axis, ticks[::stride]
-    ticks = round_ticks(min(0, low), high or 1)  # With 0, a small difference looks small.
+    ticks = round_ticks(min(0, low), high or 1)  # The axis includes 0, so that a small difference looks small.
     return Axis(ticks[0], ticks[-1]), ticks

@@ -33,7 +33,7 @@ MAX_Y_STEPS = 5
 """`round_ticks` divides a range into about this many steps."""
 
 FIRST_X, LAST_X = 140, 930
-"""Where a curve has its lowest and its highest number."""
+"""The x coordinates of the lowest and the highest value of the setting in a `LineChart`."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class LineChart:
-    """A metric over a varied number. Ticks are (x, label) and (y, label)."""
+    """A metric plotted against a numeric setting that was varied. Ticks are (x, label) and (y, label)."""
 
     title: str
     rows: Sequence["Curve"]
@@ -131,7 +131,7 @@ class CurvePoint:
 
 @dataclass(frozen=True)
 class Timelines:
-    """The strips of each variant below its label, all over one time axis."""
+    """A picture of all variants over one time axis. Each of the `rows` has a variant's label and its strips."""
 
     title: str
     rows: Sequence[tuple[str, Sequence["Strip"]]]
@@ -143,7 +143,10 @@ class Timelines:
 
 @dataclass(frozen=True)
 class Strip:
-    """A `Series` of a comparison. The `share` of each span is its height, and `total` stands beside them."""
+    """A thin plot of one quantity over time, such as the availability of a variant.
+
+    The `share` of each span is its height. `total` is the text beside the strip, which sums it up.
+    """
 
     kind: str
     name: str

@@ -1,14 +1,16 @@
 """The data from which templates/page.js draws a sequence diagram. The browser lays it out, to fit any screen.
 
-A page has up to two diagrams in one form: the first one, which a terminal shows too, and the log (log.py), from which
-the reader picks parts.
+A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
+(log.py) has all steps, and the reader picks parts of it. Both are JSON objects with these main keys:
 
-    lifelines   name, roles, is_client
-    rows        kind, time, text, the lifelines that it is `on`, and `senders` if it is an arrow. All by position.
-                `statuses` has a letter per lifeline: running, leader, paused or down.
-                A gap has the rows that are `folded` into it, or else the `command` that shows them.
+    lifelines   Each has a `name`, its `roles`, and `is_client`.
+    rows        Each has a `kind`, a `time` and a `text`. `on` lists the lifelines of a note or the receivers of an
+                arrow, and an arrow also has `senders`. Both lists hold indexes into `lifelines`.
+                `statuses` has a letter per lifeline: the initial of running, leader, paused or down.
+                A *gap* is a row that stands for hidden rows. It has those rows in `folded`, or, if they do not fit
+                the page, the `command` that prints them.
                 A row that `is_outside` lies in a gap of the log, and is drawn only with its operation.
-    states      the table beside the diagram (states.py)
+    states      The table beside the diagram (states.py).
 
 Times that end in `_ns` are nanoseconds. A key without a value is left out.
 """
@@ -37,7 +39,7 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
 MAX_FOLDED_ROWS = 500
-"""Per gap of the first diagram."""
+"""How many hidden rows the page holds for each gap of the first diagram."""
 
 Json = dict[str, Any]
 
@@ -51,7 +53,10 @@ class Figure(NamedTuple):
 
 
 def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[Call]) -> Figure | None:
-    """Return a run's first diagram and its log, which has at least these times and calls. None if it is empty."""
+    """Return the first diagram and the log of a run, or None if there is nothing to draw.
+
+    Even if the log must be shortened, it covers `times_ns` and the `clickable` calls.
+    """
     diagram = diagram_of(run)
     if diagram is None:
         return None
@@ -121,7 +126,8 @@ def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[Json]:
 
 def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[Json]:
     if steps:
-        # A row asks every fault and term for the statuses, and a long run has thousands.
+        # To find its statuses, each row scans all faults and all terms of leaders. A long run has thousands, so we pass
+        # on only those that overlap these steps.
         start_ns, end_ns = steps[0].time_ns, steps[-1].time_ns
         faults = [one for one in log.diagram.faults if one.start_ns <= end_ns and one.end_ns >= start_ns]
         terms = [one for one in log.diagram.terms if one.start_ns <= end_ns and one.end_ns >= start_ns]

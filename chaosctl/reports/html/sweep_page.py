@@ -45,7 +45,10 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
 
 
 def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, RunLink]:
-    """Write the pages of the failed runs that are still there. They are beside the search, wherever it was moved."""
+    """Write a page for each failed run that still exists, and return the links by the checks that failed.
+
+    We look for the runs beside `search_folder`, and not at their recorded paths, because results may have been moved.
+    """
     runs = {run.name: run for run in runs_of(search_folder.parent)}
     kept = {group["violates"]: runs.get(Path(group["run"]).name) for group in document["groups"]}
     return {checks: write_run_page(run, search_folder) for checks, run in kept.items() if run}

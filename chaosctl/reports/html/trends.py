@@ -1,10 +1,13 @@
-"""The cells of index.html: the answers of an entry, with a small plot for downtime and availability.
+"""The cells of index.html, which give the consistency, the downtime and the availability of each entry.
 
-    an experiment   its newest value        a point for each stored run, the oldest first
-    a sweep         the median of its seeds  a point for each quantile
-    a comparison    its worst variant        a point for each variant
+A cell for downtime or availability has a number and a small plot. What they show depends on the entry:
 
-A plot's axis starts at 0, so that noise looks small. templates/index.html.j2 draws it.
+    entry           number                    plot
+    an experiment   its newest value          a point for each stored run, the oldest first
+    a sweep         the median of its seeds   a point for each quantile
+    a comparison    its worst variant         a point for each variant
+
+A plot's axis starts at 0, so that noise looks small. templates/index.html.j2 draws the plots.
 """
 
 import math
@@ -30,14 +33,14 @@ from chaosctl.support.text import plural, printable
 PLOTTED = ("downtime", "availability")
 
 MAX_RUNS = 30
-"""The newest runs that a plot shows."""
+"""A plot shows at most this many runs, the newest ones."""
 
 # In SVG units.
 WIDTH, HEIGHT, MARGIN = 120, 36, 5
 
 
 class TrendSample(NamedTuple):
-    """A value, and where it comes from. It is None if it was not measured."""
+    """One point of a plot. `label` names its run, quantile or variant, and `value` is None if it was not measured."""
 
     label: str
     value: float | None = None
@@ -149,7 +152,7 @@ def _results_or_nothing(folder: Path) -> tuple[VerdictDocument | None, RunMetric
 
 
 def _sample_of_run(name: str, folder: Path, verdict: VerdictDocument | None, metrics: RunMetrics | None) -> TrendSample:
-    phase = "faults" if name == "availability" else "all"  # As in its row.
+    phase = "faults" if name == "availability" else "all"  # The same phase as the number beside the plot.
     measured = None
     if metrics:
         measured = metrics.find(name, phase=phase) or metrics.find(name)

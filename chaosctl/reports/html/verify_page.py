@@ -14,7 +14,7 @@ from chaosctl.support.text import printable
 
 
 def verify_page(document: VerifyDocument, folder: Path) -> str:
-    """Return the page of the search in `folder`, and write those of its failed runs that are still beside it."""
+    """Return the page of the search in `folder`. Also write a page for each of its failed runs that still exists."""
     lines = list(verify_text.summary(document))
     if swarm := document["swarm"]:
         lines.append(verify_text.swarm_line(swarm))

@@ -30,10 +30,10 @@ from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 MAX_METRICS = 10
-"""Metrics that are shown; --json has them all."""
+"""How many metrics the text shows. --json has them all."""
 
 MAX_KEYS = 5
-"""Changed keys of the experiment file that are named."""
+"""How many changed keys of the experiment file the notes name, and how many metrics one note lists."""
 
 RELATIONS = {"pass": "is not worse than", "fail": "is worse than", "unknown": "cannot be compared with"}
 
@@ -148,7 +148,10 @@ def _edit_notes(edits: list[BaselineEdit]) -> list[str]:
 
 
 def _tolerated_notes(changes: list[BaselineChange]) -> Iterator[str]:
-    """Yield notes on the metrics that do not count as worse, although they may be."""
+    """Yield notes on metrics that may have got worse without counting as a regression.
+
+    Such a metric has no value in the baseline, now has a value in fewer seeds, or only counts work inside the system.
+    """
     without_baseline, with_fewer_seeds = [], []
     internal_by_metric = {}
     for change in changes:
@@ -208,7 +211,8 @@ def _regression_sentence(change: BaselineChange) -> str:
     if change.what == "verdict":
         return f"The verdict of seed {change.seed} {printable(change.why)}."
     name = _metric_label(change).capitalize()
-    if change.why or change.before is None or change.now is None:  # With a `why`, the medians are not the news.
+    # If a change has a `why`, that text says what changed, and we give it in place of the medians.
+    if change.why or change.before is None or change.now is None:
         return f"{name}: {printable(change.why)}."
     verb = "fell" if change.now < change.before else "rose"
     before, now = _before_and_now(change)

@@ -1,10 +1,14 @@
-"""The sentences with which a comparison begins: its largest difference that chance does not explain, and its price.
+"""The *answer* of a comparison: the sentences that tell its largest difference that chance does not explain.
 
     eventual, which failed the linearizable check, lost 46 acknowledged writes, and multi-paxos none (medians of 9
     seeds). In return, eventual served 100 % of the operations on the minority side during faults, and
     multi-paxos none.
 
 `search/compare/differences.py` finds the differences. This module chooses among them, and words them.
+
+A difference is always between two variants whose labels differ in one part. Take "saga hot=1" and "tcc hot=1": we call
+"saga" and "tcc" their *names*, and the shared "hot=1" their *setting*. The second sentence often tells the *price* of
+the first difference, which is another metric in which the better variant is worse.
 """
 
 import math
@@ -38,21 +42,25 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.support.text import plural, printable
 
 MAX_METRICS = 4
-"""Metrics that get a chart, besides those that the user names."""
+"""How many metrics get a chart, besides those that the user names."""
 
 MAX_NAMES = 3
-"""Failed variants, or failed checks, that one sentence names."""
+"""How many failed variants, or failed checks, one sentence names."""
 
 LATENCIES = {"latency-p50", "latency-p95", "latency-p99", "latency-max"}
-"""They rise together, so they share one chart."""
+"""These metrics rise together, so they count as one topic and share one chart."""
 
 SMALL_VALUES = {"s": 0.1, "ms": 10}
-"""By unit, and otherwise 1. They rank low: a recovery of 2 ms instead of 0 is infinitely longer, but no news."""
+"""What counts as a small value in each unit. For any other unit, it is 1.
+
+`_size` adds this to its divisor, so that a difference between small values ranks low. A recovery of 2 ms instead of 0
+is infinitely longer, but no news.
+"""
 
 WHY_UNCLEAR = "Any difference is tiny, or may be chance."
 
 MIN_PRICE = 0.3
-"""A disadvantage with a smaller `_size` is left to the table."""
+"""The smallest `_size` at which a disadvantage counts as the price of an advantage."""
 
 WORDINGS = {
     "availability": ("served {} of the operations", "{}"),
@@ -77,7 +85,10 @@ WORDINGS = {
     "syncs-per-operation": ("needed {} disk sync{s} per operation", "{}"),
     "messages-per-election": ("sent {} message{s} per election", "{}"),
 }
-"""By metric, what the first variant did, and the short form for the second. Other metrics appear by their names."""
+"""Two phrases for each metric: a full one for the first variant of a sentence, and a short one for the second.
+
+For example: "A was down for 3 s, and B for 2 s". A metric that is not listed here appears by its name.
+"""
 
 
 class ComparedVariant(NamedTuple):
@@ -111,7 +122,7 @@ class Contrast(NamedTuple):
         return cls(metric, ComparedVariant(higher_name, higher, high), ComparedVariant(lower_name, lower, low), setting)
 
     def sides_from(self, name: LabelPart) -> tuple[ComparedVariant, ComparedVariant]:
-        """Return both sides, first the one with this name."""
+        """Return both variants, beginning with the variant that has this name."""
         return (self.higher, self.lower) if self.higher.name == name else (self.lower, self.higher)
 
     @property
@@ -120,7 +131,7 @@ class Contrast(NamedTuple):
 
     @property
     def winner(self) -> LabelPart | None:
-        """The name of the better side. None if the metric has no better direction."""
+        """The name of the better variant. None if the metric has no better direction."""
         return {"higher": self.higher.name, "lower": self.lower.name}.get(self.metric["better"])
 
 
@@ -173,11 +184,16 @@ def shared_timers(document: CompareDocument) -> list[str]:
 
 
 def main_contrasts(document: CompareDocument) -> list[Contrast]:
-    """Return the largest difference of each main metric, and its opposite if another setting or phase has that."""
+    """Return the differences that are worth a sentence or a chart.
+
+    We take the largest difference of each metric that the user named, and of up to MAX_METRICS other metrics. If the
+    same two variants swap places in another setting or phase, that opposite difference follows.
+    """
     named = document["named_metrics"]
     contrasts = [Contrast.of(difference, document) for difference in document["differences"]]
     by_topic: dict[str, list[Contrast]] = {name: [] for name in named}
-    # With two systems and a varied number, the question is how the systems differ.
+    # Differences between systems come before differences between the values of a numeric setting. If a comparison has
+    # both, its question is how the systems differ.
     contrasts.sort(key=lambda one: (number_of(one.higher.name) is not None, -_size(one, document["highlight"])))
     for contrast in contrasts:
         name = contrast.metric_name
@@ -219,10 +235,14 @@ def _size(contrast: Contrast, highlight: Sequence[str]) -> float:
 
 
 def _counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
-    """Return the difference between the same two variants that adds most to the first one.
+    """Return the difference for the sentence that follows `first`, or None if the two variants have no other.
 
-    That is the opposite result in another setting or phase, or else the price that the winner pays, or else the setting
-    with the smallest gap, or else the next largest difference.
+    In order of preference, we choose:
+
+    1. the opposite result for the same metric, in another setting or phase;
+    2. the price that the winner pays in another metric, above all in lost writes;
+    3. the same metric in the setting where the variants are closest;
+    4. a difference in another metric: availability if it differs, and otherwise the largest.
     """
     highlight = document["highlight"]
     topic = LATENCIES if first.metric_name in LATENCIES else {first.metric_name}
@@ -267,7 +287,10 @@ def _is_trade_off(one: Contrast, other: Contrast) -> bool:
 
 
 class _Narrator:
-    """Words differences. A system that loses data often has the best numbers, so it is introduced with its failure."""
+    """Turns differences into sentences, and remembers which variants it has mentioned.
+
+    A system that loses data often has the best numbers, so the first mention of a failed variant says what it failed.
+    """
 
     def __init__(self, seeds: int) -> None:
         self._seeds = seeds
@@ -300,6 +323,7 @@ class _Narrator:
             yield f"{_listed(names)} {what}."
 
     def _claim(self, contrast: Contrast, subject: LabelPart) -> str:
+        """Return a clause with the values of both variants, such as "A was down for 3 s, and B for only 1 s"."""
         metric = contrast.metric
         name = metric["metric"]
         one, other = contrast.sides_from(subject)
@@ -311,7 +335,8 @@ class _Narrator:
 
         wording, short_wording = _wordings(name, one)
         other_wording, _ = _wordings(name, other)
-        if other_wording != wording or second_comma:  # After a clause, the verb must come again.
+        # The short form needs the same verb for both variants, and cannot follow ", which failed ...,".
+        if other_wording != wording or second_comma:
             short_wording = other_wording
         elif self._is_none(other.value, metric):
             other_value = "none"
@@ -336,7 +361,10 @@ class _Narrator:
         return is_exact and value["median"] == value["max"] == 0
 
     def _name(self, side: ComparedVariant) -> tuple[str, str]:
-        """Return the name of a variant, the first time with its failure, and the comma that ends that clause."""
+        """Return the words for a variant, and the punctuation that must follow them within a sentence.
+
+        The first mention of a failed variant is ("eventual, which failed ...", ","). Any other is ("eventual", "").
+        """
         name = _label_text([side.name])
         is_new = side.column not in self._introduced
         self._introduced.append(side.column)
@@ -380,7 +408,7 @@ def _label_text(label: Sequence[LabelPart]) -> str:
 
 
 def _failure_text(column: ColumnSummary) -> str:
-    """Return "failed the linearizable check", and in how many seeds unless in all."""
+    """Return words such as "failed the linearizable check". If only some seeds failed, add "in 2 of 9 seeds"."""
     failed = column["verdicts"]["fail"]
     seeds = sum(column["verdicts"].values())
     always = [name for name, count in column["violated"].items() if count == failed]
@@ -418,7 +446,8 @@ def _too_few_seeds(document: CompareDocument) -> str:
     needed, seeds = document["seeds_needed"], document["seeds"]
     if seeds < needed:
         count = "1 seed is" if seeds == 1 else f"{seeds} seeds are"
-        # More seeds show variation in more metrics. Those are more tests, so we ask for some more than are needed now.
+        # We suggest two seeds more than are needed now. With more seeds, more metrics vary, and each of those metrics
+        # is another statistical test, which raises the number of seeds that we need.
         return f"{count} too few to tell a difference from chance. Use --seeds {needed + 2} or more."
     usable = min(
         sum(column["verdicts"].values()) - column["verdicts"].get("broken", 0) - column["disturbed"]

@@ -66,10 +66,10 @@ VERDICT_AND_LABEL = {
 """For each exit code, the verdict whose sign the headline shows, and its words."""
 
 RANGE_LABELS = {ExitCode.PASSED: "RANGE FOUND", ExitCode.REGRESSED: "NO VALUE HOLDS"}
-"""The search of a range expects no verdict."""
+"""The words of the headline for `--vary KEY=LOW..HIGH`, which expects no verdict and so cannot be "as expected"."""
 
 MAX_NAMED_EXPERIMENTS = 3
-"""Experiments that the first line names; the columns name them all."""
+"""With more experiments than this, the headline only counts them. The columns still name them all."""
 
 DETAILS_LEGEND = (
     "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
@@ -85,8 +85,9 @@ class VariantCell(NamedTuple):
     change: str = ""
     """The difference from the first column, its confidence interval, and "better" or "worse" if it is significant."""
     is_lower_bound: bool = False
+    """Whether `value` has the mark ">=", which the legend must then explain."""
     lacks_seeds: bool = False
-    """The legend explains these two, whose marks are part of `value`."""
+    """Whether only some seeds have a value. `value` then ends in a mark such as "[3]", which the legend explains."""
 
 
 NOT_MEASURED = VariantCell("-")
@@ -253,7 +254,11 @@ def select_metrics(document: CompareDocument) -> Iterator[ComparedMetric]:
 
 
 def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) -> bool:
-    """Return whether a metric is highlighted or common, its medians differ, or there is only one column."""
+    """Return whether a metric gets a row in the table without details.
+
+    A highlighted metric always does. Any other metric must have been measured, and must be one of the CLIENT_METRICS or
+    differ between the variants. With only one variant, every measured metric gets a row.
+    """
     if metric_slice["metric"] in highlight:
         return True
     medians = [value["median"] if value else None for value in metric_slice["values"]]
@@ -467,6 +472,7 @@ def _timeline_rows(columns: Sequence[ColumnSummary], symbols: Symbols) -> list[t
 
 
 def _signs(series: Series, symbols: Symbols) -> str:
+    """Return a series as a line of text, with one character for each window of time."""
     if series["kind"] == "availability":
         return "".join(" " if share is None else symbols.level(share) for share in series["values"])
     sign = "=" if series["kind"] == "fault" else "x"

@@ -4,6 +4,7 @@
     elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
     takeover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
+A value *holds* if all seeds pass with it. Each valid value that was tried is one column of the document.
 "From A to B" always means two values that were tried, and all tried values between them.
 """
 
@@ -100,6 +101,7 @@ class _Answer:
                 yield f"{opening} {self._where(values.__contains__)}. {place}{self._why(values[0])}"
 
     def certainty(self) -> Iterator[str]:
+        """Yield sentences on how far the reader can trust the range, given the seeds and the values that were tried."""
         if not self._thresholds:
             yield "The file has no thresholds, so a value may hold and still be slow. Add yours to expect.thresholds."
         if not self._holding:
@@ -118,7 +120,11 @@ class _Answer:
         )
 
     def timers(self) -> Iterator[str]:
-        """Say which default timers differ between the values, and whether a step of them may have made a border."""
+        """Yield a sentence if the values were run with different default timers.
+
+        If the timers change between a value that holds and a neighbour that does not, the timers may be the real cause
+        of that border. A second sentence then says how to keep them equal.
+        """
         changes = []
         for name in self._columns[0]["default_timers"]:
             lengths_s = [each["default_timers"][name] for each in self._columns if name in each["default_timers"]]
@@ -167,7 +173,10 @@ class _Answer:
         return f"{anywhere}, in {up_to}{max(counts)} of {self._seeds} seeds"
 
     def _chance_gaps(self) -> list[TriedValue]:
-        """Return the values that separate two ranges that hold, if some seeds pass at each of them."""
+        """Return the values in the gaps between ranges that hold, for the gaps that chance may explain.
+
+        Chance may explain a gap if at least one seed passes at each of its values.
+        """
         gaps = []
         for lower, higher in pairwise(self._holding):
             gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
@@ -191,7 +200,10 @@ class _Answer:
 
 
 def _lowest_failure_first(failure: tuple[str, Sequence[int]]) -> list[bool]:
-    """Return a sort key: whether each column is free of this failure. False sorts first."""
+    """Return a sort key that puts a failure first if it occurs at a lower value of the setting.
+
+    The key has False for each column in which the failure occurs, and False sorts before True.
+    """
     _what, counts = failure
     return [count == 0 for count in counts]
 

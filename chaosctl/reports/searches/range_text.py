@@ -44,11 +44,15 @@ PLOT_SIGNS = {
     "axis": ("│", "|"),
     "tick": ("┤", "+"),
 }
-"""Each in Unicode, and in ASCII."""
+"""The character for each element of a plot, in Unicode and in ASCII."""
 
 
 class Plot(NamedTuple):
-    """One metric at each value that has measured it. `bounds` are those of its threshold."""
+    """One metric, plotted against the varied setting.
+
+    Each point has a value of the setting, and what the seeds measured with that value. `min`, `max` and `strict`
+    describe the metric's threshold, if it has one.
+    """
 
     name: str
     unit: str
@@ -63,7 +67,7 @@ class Plot(NamedTuple):
 
     @property
     def axis(self) -> Axis:
-        """From the lowest seed to the highest. It includes the threshold, which is what a reader compares with."""
+        """The y axis. It spans the values of all seeds, and also the threshold, with which a reader compares them."""
         numbers = list(self.bounds)
         for _, value in self.points:
             numbers += [value["min"], value["max"]]
@@ -147,7 +151,10 @@ def axis_title(name: str, axis: Axis) -> str:
 
 
 def spaced_ticks(document: CompareDocument, length: float, char_width: float) -> list[tuple[float, str]]:
-    """Return the place and label of as many values as fit on an axis: first its ends, then those of the answer."""
+    """Return the place and the label of as many tried values as fit on an axis of this length.
+
+    The two ends of the axis get their labels first, then the ends of each range that holds, and then the other values.
+    """
     tried = document["range"]["values"]
     _, axis = setting_axis(document)
     borders = [each for each in tried if any(each["text"] in ends for ends in document["range"]["holds"])]
@@ -230,7 +237,10 @@ def _row_of(number: float, plot: Plot) -> int:
 
 
 def _row_labels(plot: Plot) -> dict[int, str]:
-    """Return the labels of the lowest row, the highest, and those of a threshold. A constant has only one row."""
+    """Return the labels of the y axis by row: for the lowest row, the highest row, and each bound of the threshold.
+
+    If all numbers of the plot are equal, these are all the same row.
+    """
     ends = {_row_of(end, plot): format_compared(end, plot.unit) for end in plot.axis}
     bounds = {_row_of(bound, plot): format_bound(bound, plot.unit) for bound in plot.bounds}
     return bounds | ends

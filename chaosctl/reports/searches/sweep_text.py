@@ -10,7 +10,7 @@
 
 Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
 run, and has "died" if it crashed the worker process that ran it. `explore` shows no metrics, because each of its
-runs has other faults.
+runs has other faults. `document["swarm"]` is true if the document comes from `explore`.
 
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.
@@ -44,10 +44,10 @@ NARROW_QUANTILES = ("min", "median", "max")
 """The columns of the metrics table if not all fit."""
 
 MAX_REASONS = 8
-"""Groups of unknown seeds, or of run errors, that the text lists."""
+"""How many groups of unknown seeds, or of run errors, the text lists."""
 
 MAX_SEEDS = 10
-"""Seeds that the text names for each group."""
+"""How many seeds the text names for each group."""
 
 
 def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
@@ -107,7 +107,8 @@ def tested_line(document: SweepDocument) -> str:
 
 def coverage(document: SweepDocument) -> Iterator[str]:
     """Describe what the seeds exercised: their swarm choices, their faults, and the steps that never occurred."""
-    if document["swarm"] and document["failed"]:  # It has stopped early, so there is no coverage to judge.
+    # After a failure, `explore` has stopped early, so there is no coverage to judge.
+    if document["swarm"] and document["failed"]:
         return
     if count := document["untried_single_faults"]:
         yield f"Not tried: {count:,} more single {plural(count, 'fault')}. More --time or --seeds tries more."
@@ -151,7 +152,7 @@ def seed_lines(document: SweepDocument, width: int) -> Iterator[str]:
 
 
 def seed_list(group: SeedGroup) -> str:
-    """Name the first seeds of a group, or its first single fault."""
+    """Return the first seeds of a group. If `explore` gave its first run a single fault, return that fault instead."""
     seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS]))
     if group["count"] > MAX_SEEDS:
         seeds += ", ..."
@@ -262,7 +263,7 @@ def _is_always_zero(metric: Spread) -> bool:
 
 
 def metrics_note(document: SweepDocument, keys: Collection[str]) -> str:
-    """Name those of the metrics `keys` that get no row, and say if availability is a share of time."""
+    """Return the note below the table: which metrics were always 0, and whether availability is a share of time."""
     labels = [_metric_label(key) for key in keys if _is_always_zero(document["metrics"][key])]
     sentences = [f"Zero with every seed: {', '.join(labels)}."] if labels else []
     if document["is_closed_loop"] and any(MetricKey.parse(key).metric == "availability" for key in keys):

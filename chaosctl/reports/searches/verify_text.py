@@ -7,8 +7,11 @@
       operations  timers  crashes  duplicates  slow syncs  states
       1                2        1           0           0   3,870
 
+Each row of the table has *finished bounds*: limits within which the search has checked every possible run.
 A pass says nothing about larger runs, so its report also lists what the search did not vary or could not decide.
-The seeds of the swarm that did not pass follow, as `sweep` lists them.
+
+Beside the exhaustive search, `verify` may run random seeds, which we call the *swarm*. The report lists the seeds that
+did not pass in the same way as `sweep`.
 """
 
 from collections import defaultdict
@@ -106,7 +109,7 @@ def swarm_line(swarm: SweepDocument) -> str:
 
 
 def shows_bounds(document: VerifyDocument) -> bool:
-    """Return whether there are finished bounds. Beside a failed seed, they would only distract."""
+    """Return whether the report shows finished bounds. After a failure it does not, because they would distract."""
     return bool(document["finished"]) and document["verdict"] != "fail"
 
 
@@ -119,7 +122,7 @@ def bounds_table(document: VerifyDocument) -> list[list[str]]:
 
 
 def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
-    """Yield a label and a text for what the finished bounds cover. Only the first row of a kind has the label."""
+    """Yield a label and a text for what the finished bounds cover. If rows share a label, only the first shows it."""
     operation_count = max(row["operations"] for row in document["finished"])
     operations = document["script"][:operation_count]
     undecided: defaultdict[str, list[str]] = defaultdict(list)

@@ -10,8 +10,10 @@
 Start at `of_run.diagram_of`. A diagram is made in four stages:
 
 1. `threads` tells what caused each message, and `excerpt` chooses the time span and the operations to show.
-2. `arrows` and `notes` turn the excerpt into `steps`, labelled by `words`. For an application, `request` does 1 and 2.
-3. `priorities` ranks the steps and tells what caused them. `diagram` gives rows to as many as fit with their causes.
+2. `arrows` and `notes` turn the excerpt into `steps`, labelled by `words`. For an application, `request` does the
+   work of these first two stages.
+3. `priorities` ranks the steps and tells what caused them. `diagram` gives rows to the most important steps and
+   their causes, until it runs out of room.
 4. `text` and `html.sequence` draw the rows.
 
 A `counterexample` of the model checker needs no choice, because each of its steps gets a row.

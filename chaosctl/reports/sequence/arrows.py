@@ -2,6 +2,9 @@
 
 an operation    an arrow from the client, and one back, or a note if no answer came
 a message       an arrow where it was sent, and another if it arrived late or twice
+
+The excerpt is the part of the run that the diagram shows (excerpt.py). The `thread` of a message is the operation that
+caused it (threads.py). Each arrow gets a `StepRank`, which decides whether it keeps its row if room is short.
 """
 
 from collections.abc import Iterator, Sequence
@@ -21,7 +24,10 @@ from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
 FAR_CLIENT = f"{CLIENT} "
-"""All clients share a lifeline. Those on the far side of a partition have a second, whose name looks the same."""
+"""The name of the lifeline for the clients on the far side of a partition. All other clients share CLIENT.
+
+The trailing space makes it a different name that looks the same in the diagram.
+"""
 
 MAX_ERROR_CHARS = 60
 
@@ -84,7 +90,11 @@ class Arrows:
         )
 
     def answer_before_crash(self, message: TracedMessage) -> Operation | None:
-        """Return the completion that a reply brings, if its sender crashes before it arrives."""
+        """Return the completion of an operation, if this message is its reply and the sender crashed before it arrived.
+
+        The caller then draws the answer where it was sent. At its arrival, it would seem to come from a node that is
+        down.
+        """
         call = self._excerpt.calls.get(message.thread) if message.thread is not None else None
         if call is None or message is not self._replies.get(message.thread) or message.delivered_ns != call.ended_ns:
             return None
@@ -158,7 +168,7 @@ class Arrows:
         excerpt = self._excerpt
         if message.row.id in excerpt.evidence.messages:
             return StepRank.ESSENTIAL
-        if message.is_periodic:  # It is drawn for what it caused.
+        if message.is_periodic:  # A heartbeat matters only as the cause of another step.
             return StepRank.REPEAT
         is_targeted = bool(message.faults & self._faults_at_a_type)
         is_of_evidence = message.thread in excerpt.evidence.calls
@@ -171,7 +181,10 @@ def _targets_a_message_type(row: FaultRow) -> bool:
 
 
 def _is_new_broadcast(message: TracedMessage) -> bool:
-    """Return whether a broadcast for an operation reached a node. It is then no retry of an equal, earlier one."""
+    """Return whether a message is part of a broadcast that must not be drawn as a retry of an equal, earlier one.
+
+    This holds if the broadcast reached at least one node, and either belongs to an operation or is periodic.
+    """
     copies = [each for each in message.round if each.row.process != each.row.dest]
     is_broadcast = len(copies) > 1 and all(each.row.process == message.row.process for each in copies)
     has_arrived = any(each.delivered_ns is not None for each in copies)

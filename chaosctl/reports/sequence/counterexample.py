@@ -1,7 +1,11 @@
 """The arrows and notes of a counterexample of `chaosctl verify`.
 
-Such a run is a list of inputs, and its violation needs each of them. So each gets a row, followed by what its node then
-reported and answered. Unlike in other diagrams, an arrow stands where its message arrives, as the search chose that.
+A counterexample is a list of *inputs*. An input is one thing that happens to one node: a message arrives, a timer
+fires, a slow sync ends, or the node crashes. The violation needs every input, so every input gets a row. The rows of
+its *effects* follow, which are what the node then reported and answered.
+
+Other diagrams draw an arrow where its message was sent. Here it stands where the message arrives, because the order of
+arrivals is what the search has chosen.
 """
 
 from collections.abc import Iterator, Sequence
@@ -42,10 +46,10 @@ class CounterexampleDiagram:
         self._cited_events: set[str] = set()
         self._cited_messages: set[int] = set()
         self._cited_operations: set[int] = set()
-        for finding in evidence:
-            self._cited_events.update(finding.events)
-            self._cited_messages.update(finding.messages)
-            self._cited_operations.update(finding.operations)
+        for piece in evidence:
+            self._cited_events.update(piece.events)
+            self._cited_messages.update(piece.messages)
+            self._cited_operations.update(piece.operations)
 
         sent = {row.id: row for row in recording.messages() if row.status == "sent"}
         self._arrivals: dict[tuple[int, str], MessageRow] = {}  # Each message by its time of arrival and its sender.
@@ -57,15 +61,17 @@ class CounterexampleDiagram:
     def steps(self) -> list[Step]:
         """Return all steps in order. Each input has an instant of its own, which its effects share."""
         inputs = [self._of_input(each, is_duplicate=again) for each, again in with_duplicates_marked(self._inputs)]
-        endings = []
+        interruptions = []
         for each in self._inputs:
             if words := ending_words(each):
-                endings.append(Note(time_ns=each.time_ns, lifelines=(each.node,), text=words))
-        return sorted([*inputs, *self._effects(), *endings], key=lambda step: step.time_ns)
+                interruptions.append(Note(time_ns=each.time_ns, lifelines=(each.node,), text=words))
+        return sorted([*inputs, *self._effects(), *interruptions], key=lambda step: step.time_ns)
 
     def _of_input(self, taken: Input, *, is_duplicate: bool) -> Step:
         note = partial(Note, time_ns=taken.time_ns, lifelines=(taken.node,))
-        if taken.kind == "crash":  # The crash itself is a fault, one instant earlier.
+        # This input is drawn as the restart. The crash is recorded as a fault one instant earlier, and `_effects` draws
+        # it.
+        if taken.kind == "crash":
             return note(text="restart", kind="recovery")
         message = self._arrivals.get((taken.time_ns, taken.sender))
         if message is None or taken.sender == taken.node:
@@ -94,7 +100,8 @@ class CounterexampleDiagram:
                     yield Note(time_ns=row.time, lifelines=tuple(row.targets), text="crash", kind="fault")
                 case EventRow():
                     yield from self._of_event(row)
-                case MessageRow(status="sent") if row.id in self._cited_messages:  # It may never arrive.
+                # A message of the evidence gets a note where it is sent, because it may never arrive and get an arrow.
+                case MessageRow(status="sent") if row.id in self._cited_messages:
                     text = f"sends to {printable(row.dest)}: {self._message_words(row)}"
                     yield Note(time_ns=row.time, lifelines=(row.process,), text=text, is_evidence=True)
                 case Operation() if row.type != "invoke" and row.time < self._info.end_ns and row.client in self._calls:
@@ -110,7 +117,7 @@ class CounterexampleDiagram:
                 yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
         elif change_in(row):
             text = event_words(row, info)
-            if text and (row.time != 0 or is_evidence):  # At time 0, all nodes start.
+            if text and (row.time != 0 or is_evidence):  # The changes at time 0 are only the initial values.
                 yield note(text=text, is_evidence=is_evidence)
         elif (
             is_evidence
@@ -159,7 +166,7 @@ def input_words(taken: Input) -> str:
 
 
 def ending_words(taken: Input) -> str:
-    """Return how a step ends if a crash cuts it off or its disk is slow, and otherwise ""."""
+    """Return how far a node gets with an input if a crash or a slow sync interrupts it, and otherwise ""."""
     if taken.crash_at:
         which = f" (pass {taken.crash_pass})" if taken.crash_pass > 1 else ""
         return printable(f"gets only as far as {taken.crash_at}{which}")

@@ -34,7 +34,7 @@ class Lifeline(NamedTuple):
 
 
 State = Literal["running", "leader", "paused", "down"]
-"""Of a lifeline, just after a row."""
+"""The state of a lifeline just after a row."""
 
 
 class DiagramRow(NamedTuple):
@@ -55,7 +55,7 @@ class Wall(NamedTuple):
     """A partition into two sides, drawn between their lifelines."""
 
     position: int
-    """That of the first lifeline on the far side."""
+    """The index of the first lifeline to the right of the wall."""
     partition: FaultPeriod
 
 
@@ -65,7 +65,7 @@ class Diagram:
 
     lifelines: Sequence[Lifeline]
     steps: Sequence[Step]
-    """In the order in which they happened."""
+    """All arrows and notes, in the order in which they happened."""
     caption: str
     """Says what the diagram never shows."""
     faults: Sequence[FaultPeriod] = ()
@@ -74,9 +74,12 @@ class Diagram:
     causes: Mapping[Step, Sequence[Step]] = field(default_factory=dict)
     """The steps that directly led to each step."""
     parts: Sequence[Sequence[Step]] = ()
-    """Steps that get rows together or not at all, the most important first. The other steps get the remaining rows."""
+    """Groups of steps, the most important group first. The steps of a group get rows together or not at all.
+
+    Steps that are in no group get the rows that remain.
+    """
     key_steps: Sequence[Step] = ()
-    """What the outline of the run tells of this diagram (key_steps.py)."""
+    """The steps that the pattern explains in a few words, which the outline of the run quotes (key_steps.py)."""
     is_whole: bool = False
     """Whether each step gets a row of its own with all its words, whatever the limit."""
 
@@ -116,21 +119,26 @@ class Diagram:
 
     @cached_property
     def _joined_steps(self) -> list[Step]:
+        """The steps after `condense` has joined equal ones. A *position* in this class is an index into this list."""
         return condense(map(self._after_restart, self.steps))
 
     def _most_important(self, limit: int) -> set[int]:
-        """Return the positions of the steps to show in `limit` rows: the parts, then by rank, then near a key step."""
+        """Return the positions of the steps to show in `limit` rows.
+
+        The essential steps get their rows first. Then come the `parts`, and then the other steps by rank, each together
+        with its causes. Within a rank, we prefer steps that are close to an essential step or a turning point.
+        """
         steps = self._joined_steps
         if len(steps) <= limit:
             return set(range(len(steps)))
-        key_positions = [position for position, step in enumerate(steps) if step.rank <= StepRank.TURN] or [0]
+        turning_points = [position for position, step in enumerate(steps) if step.rank <= StepRank.TURN] or [0]
         arrows_before = [0, *accumulate(isinstance(step, Arrow) for step in steps)]
         kept: set[int] = set()
 
         def priority(position: int) -> tuple[StepRank, int, int]:
-            after = bisect_left(key_positions, position)
-            neighbours = key_positions[max(0, after - 1) : after + 1]
-            return steps[position].rank, min(abs(position - key) for key in neighbours), -position
+            after = bisect_left(turning_points, position)
+            neighbours = turning_points[max(0, after - 1) : after + 1]
+            return steps[position].rank, min(abs(position - point) for point in neighbours), -position
 
         def keep_if_room(positions: set[int]) -> None:
             # Each gap that hides an arrow takes a row for its mark.
@@ -198,7 +206,7 @@ class Diagram:
         return step
 
     def _stopped_as(self, node: str, time_ns: int) -> set[str]:
-        """Return "down" and "paused" if faults keep a node so at this time."""
+        """Return the states into which faults have put a node at this time, such as "down" or "paused"."""
         rows = [fault.row for fault in self.faults if _is_active(fault, time_ns)]
         return {row.fault.stops_node_as for row in rows if node in row.targets and time_ns < row.resume_ns}
 
@@ -223,7 +231,11 @@ def _is_active(fault: FaultPeriod, time_ns: int) -> bool:
 
 
 def _moment_ns(steps: Sequence[Step], position: int) -> int:
-    """Return the time at which to look up the states of a row. A fault later in the same instant is still to come."""
+    """Return the time at which to look up the states of the lifelines for a row.
+
+    This is normally the time of the step. But a later row may show a fault or a change of leader in the same instant.
+    We then look 1 ns earlier, so that a node does not appear to be down above the row of its crash.
+    """
     step = steps[position]
     if changes_situation(step):
         return step.time_ns
@@ -234,7 +246,7 @@ def _moment_ns(steps: Sequence[Step], position: int) -> int:
 
 
 def _shows(joined: Step, step: Step) -> bool:
-    """Return whether a joined step includes a single one, if it is not later than that."""
+    """Return whether `joined` stands for `step`, among others. Times are not compared: the caller does that."""
     if isinstance(joined, Arrow) and isinstance(step, Arrow):
         has_ends = set(step.senders) <= set(joined.senders) and set(step.receivers) <= set(joined.receivers)
         has_fate = step.lost == joined.lost.intersection(step.receivers)

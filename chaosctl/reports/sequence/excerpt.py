@@ -1,13 +1,22 @@
-"""Chooses the excerpt of a run on nodes that its sequence diagram shows.
+"""Chooses the *excerpt* of a run: the small part that its sequence diagram shows.
 
-1. The time span. For a failure, it reaches from the faults to blame to the evidence. Otherwise it covers the first
-   fault and the recovery.
-2. The few operations to follow: those of the evidence or of the milestones, and the one in which a fault's trigger
-   fired. Without such a victim, one that was served despite the fault and one that was not. If these do not show how
-   the system normally serves an operation, an early one does. A rival that one of them outran comes last.
+Suppose that a leader crashes in a run of a thousand operations. A reader wants to see the crash, an operation that
+failed, the election, and an operation that the new leader served. `choose_excerpt` gets there by three choices:
+
+1. The time span. If a check failed, the span reaches from the faults to blame to the check's evidence. Otherwise it
+   covers the first fault and the recovery.
+2. The few operations to follow. We follow the operations behind the evidence and the milestones, and the victim.
+   `_ExampleCalls` adds operations that show how the system serves with and without the fault. A rival comes last.
 3. The messages and events: all that these operations caused, the background of the time span, and what led to them.
 
-A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
+This module uses these terms:
+
+- A *thread* is an operation with all that it caused. The *background* is what nodes did on their own (threads.py).
+- A *milestone* is a moment that the protocol is about, such as the choice of a value in Paxos.
+- The *victim* is the operation that a fault was aimed at, for example because one of its messages triggered the fault.
+- *Rivals* are operations that race with each other, such as two proposals in Paxos.
+
+The diagram of an application needs no excerpt, because it follows a single request (request.py).
 """
 
 from collections import Counter, defaultdict
@@ -38,15 +47,18 @@ from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
 from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS
 
-# An excerpt shows only this many of each.
-MAX_FINDINGS = 4
+# How many pieces of a check's evidence an excerpt shows, and how many faults to blame.
+MAX_FACTS = 4
 MAX_FAULTS = 5
 
 MAX_FAULTS_OF_SMALL_RUN = 10
-"""The failure of a run with no more faults than this shows them all. After `shrink`, each is needed."""
+"""If a failed run has at most this many faults, its excerpt shows every fault before the failure.
+
+Such a run may come from `shrink`, which leaves only the faults that the failure needs.
+"""
 
 MAX_STEPS_OF_SMALL_PLAN = 3
-"""The same for a stepwise run. Of a longer one, a failure shows only the steps to blame."""
+"""If a failed stepwise run has more steps than this, its excerpt shows only the faults of the steps to blame."""
 
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this counts as *scripted*, and is shown from its start."""
@@ -54,7 +66,7 @@ MAX_SCRIPTED_CALLS = 6
 MAX_RIVALS = 2
 
 MAX_CANDIDATES = 20
-"""An operation to follow is the most telling among so many."""
+"""When we look for the most telling operation or event, we compare only this many candidates."""
 
 MARGIN_NS = 500 * NS_PER_MS
 """How long before an excerpt the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
@@ -63,10 +75,13 @@ SHORT_MARGIN_NS = 100 * NS_PER_MS
 """How long after a milestone or an early operation the logs are read."""
 
 MAX_PRELUDE_NS = 3000 * NS_PER_MS
-"""A fault that is even longer before a failure gets its own rows, but the logs in between are not read."""
+"""How far before a failure the time span may be extended to include an earlier fault.
+
+A fault that lies further back still gets its own rows, but the logs between it and the excerpt are not read.
+"""
 
 MAX_OVERDUE_NS = 50 * NS_PER_MS
-"""An operation that was due even earlier before a fault has failed for another reason."""
+"""An unserved operation shows the effect of a fault only if it was due at most this long before the fault."""
 
 
 @dataclass(frozen=True)
@@ -98,14 +113,14 @@ class Excerpt:
     shown_events: frozenset[str] = frozenset()
     """The names of the events that are shown even if they are no evidence."""
     leader_events: frozenset[str] = frozenset()
-    """Those of them that begin or end a term."""
+    """The names of the events with which a node becomes the leader or steps down. `shown_events` includes them."""
     milestones: Sequence[Milestone] = ()
-    """They are shown wherever they lie. The excerpt of a failure has none: its rows are for the evidence."""
+    """The milestones to show, even outside the time span. A failure shows none, to leave the rows to its evidence."""
     shows_each_fault: bool = False
-    """Whether even a fault of single messages gets a row of its own."""
+    """Whether every fault gets a row of its own, even a fault that only hits single messages."""
     has_background: bool = True
     lost_writes: frozenset[int] = frozenset()
-    """The invocations of the writes whose acknowledgements are marked as broken."""
+    """The acknowledged writes that the diagram marks as lost later, by the index of their invocation."""
 
     @cached_property
     def messages(self) -> list[TracedMessage]:
@@ -137,7 +152,8 @@ class Excerpt:
         found = with_causes(wanted, self.threads.union(_threads_of(self.cited)))
         found |= self._news_of_leaders()
 
-        # An arrow to one node would suggest that the others got nothing.
+        # If a shown message went to several nodes, show its siblings too. An arrow to only one node would suggest that
+        # the others got nothing.
         alike: set[Action] = set()
         for action in found:
             if isinstance(action, TracedMessage) and action.delivered_ns is not None:
@@ -157,15 +173,23 @@ class Excerpt:
 
     @cached_property
     def fault_targets(self) -> list[Action]:
-        """For each fault that has one: what fired its trigger, the first message that it picked, or who obeyed it."""
+        """The message or event at which each fault struck. A fault that has none is left out.
+
+        This is the first message that the fault picked, or the message or event that triggered the fault. For the
+        command of an operator, it is the event with which a node obeyed.
+        """
         targets = map(self._target_of, self.faults)
         return [action for action in targets if action is not None]
 
     @cached_property
     def events_after_healing(self) -> list[Emitted]:
-        """For each side of a healed partition: an early event that the other side caused without being asked.
+        """Events that show how the two sides of a partition catch up after it heals, at most one for each side.
 
-        It is the one most like those of the followed operations. None is needed if these go on, or a leader changes.
+        The candidates are the first background events that a message from the other side caused. We choose the event
+        that shares the most field values with the events of the followed operations.
+
+        The list is empty if the diagram has something else to show after the healing: an event of a followed operation,
+        or news of a leader.
         """
         partition = self.partition
         if partition is None:
@@ -192,9 +216,10 @@ class Excerpt:
         return [event for event in self.events if event.row.event in self.shown_events]
 
     def _news_of_leaders(self) -> set[Action]:
-        """Return the events that tell of a leader, with their direct causes and the other events that those caused.
+        """Return the events that tell of a leader, their direct causes, and the other events with the same causes.
 
-        Such news concerns every operation, so it is shown with its message, whichever operation sent that.
+        A change of leader concerns every operation. So we show the message that brought the news even if the message
+        belongs to an operation that we do not follow.
         """
         news: set[Action] = set()
         causes: set[Action] = set()
@@ -232,14 +257,20 @@ class Excerpt:
 
     @cached_property
     def _names_per_operation(self) -> set[str]:
-        """The messages and events that many operations cause. In the background, one is late work for one of them."""
+        """The names of the messages and events that occur in many threads, and so are the routine work of operations.
+
+        If such a name occurs in the background, we take it for late work on some operation, and leave it out.
+        """
         named_threads = {(entry.name, entry.thread) for entry in self.entries if isinstance(entry, Action)}
         thread_counts = Counter(name for name, _ in named_threads)
         return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
 
 
 def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
-    """Return the excerpt of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
+    """Return the excerpt that explains a failed check. If `failed` is None, return the excerpt of the first fault.
+
+    Raises BadInput for a damaged log.
+    """
     if failed:
         excerpt = excerpt_of_failure(recording, failed)
         excerpt = _with_earlier_faults(excerpt, _related_faults(recording, excerpt))
@@ -249,7 +280,8 @@ def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
     workload = workload_calls(recording)
     early: list[Call] = []
     if is_scripted(recording):
-        # A service that only elects a leader has no operations either, but its plan is too long to show from the start.
+        # A scripted run is shown from its start, unless it failed in a long stepwise plan. A service that only elects a
+        # leader can have such a plan, and counts as scripted because it has no operations.
         if not failed or len(recorded_steps(recording)) <= MAX_STEPS_OF_SMALL_PLAN:
             excerpt = replace(excerpt, start_ns=0, calls=excerpt.calls | _by_index(_with_few_rivals(workload)))
     elif not failed:
@@ -265,7 +297,7 @@ def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
         if not failed and (rival := _rival(excerpt, calls, _by_index(workload))):
             calls[rival.invoked.index] = rival
 
-    # How a node answered a final read does not explain what it answered.
+    # Follow the messages of all chosen operations except final reads, whose messages do not explain their answers.
     threads.update(index for index, call in calls.items() if not call.invoked.final)
     end_ns = excerpt.end_ns
     if not failed and not excerpt.faults:
@@ -278,7 +310,7 @@ def excerpt_of_operations(recording: Recording, missed: CheckResult) -> Excerpt:
 
     It has no background, because an election that merely happened at the same time would seem to be the cause.
     """
-    cited = [finding for finding in missed.evidence if finding.operations]
+    cited = [piece for piece in missed.evidence if piece.operations]
     excerpt = excerpt_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
     excerpt = _with_logs(recording, excerpt, early=())
     return replace(excerpt, threads=frozenset(excerpt.calls), has_background=False)
@@ -290,7 +322,7 @@ def _with_logs(recording: Recording, excerpt: Excerpt, early: Sequence[Call]) ->
     first_ns = min([excerpt.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([excerpt.end_ns + 2 * MARGIN_NS, excerpt.evidence.last_ns, *(call.ended_ns for call in calls)])
     spans = [(first_ns, last_ns)]
-    for fault in excerpt.faults:  # Of a fault that is long past, only its own rows are read.
+    for fault in excerpt.faults:  # For a fault before `first_ns`, read only the instants of its start and end.
         spans += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
     spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in excerpt.milestones]
     if early:
@@ -374,7 +406,7 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     """Return the faults to blame and the evidence to draw, without reading the log of messages."""
     phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
-    times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
+    times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
     for call in calls:
         times_ns += [row.time for row in call.rows]
     in_run_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
@@ -393,9 +425,9 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
 
     events: set[str] = set()
     messages: set[int] = set()
-    for finding in check.evidence[:MAX_FINDINGS]:
-        events.update(finding.events[:2])
-        messages.update(finding.messages[:2])
+    for piece in check.evidence[:MAX_FACTS]:
+        events.update(piece.events[:2])
+        messages.update(piece.messages[:2])
     evidence = Cited(
         calls=frozenset(_by_index(calls)),
         events=frozenset(events),
@@ -406,7 +438,11 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
 
 
 def _related_faults(recording: Recording, excerpt: Excerpt) -> Sequence[FaultPeriod]:
-    """Return the faults that may have had a part in a failure. In a long plan, the system recovered between steps."""
+    """Return the faults that may have had a part in a failure.
+
+    Normally, these are all faults of the run. In a long stepwise plan, they are only the faults of the steps to blame,
+    because the system recovered between the steps.
+    """
     steps = recorded_steps(recording)
     if len(steps) <= MAX_STEPS_OF_SMALL_PLAN:
         return Phases.of(recording).faults
@@ -418,7 +454,7 @@ def _related_faults(recording: Recording, excerpt: Excerpt) -> Sequence[FaultPer
 
 
 def _with_earlier_faults(excerpt: Excerpt, faults: Sequence[FaultPeriod]) -> Excerpt:
-    """Return the excerpt of a failure with all faults that precede its end, if the run has few."""
+    """Return the excerpt with each of `faults` that starts before its end. If there are many faults, add none."""
     if len(faults) > MAX_FAULTS_OF_SMALL_RUN:
         return excerpt
     end_ns = max(excerpt.end_ns, excerpt.evidence.last_ns)
@@ -436,8 +472,9 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
             by_row[row.index] = call
 
     if check.contradiction is not None:
-        # The impossible answer, and the write that it missed. Unless that write was confirmed before, it takes other
-        # operations to rule the answer out, such as a read that had seen the write.
+        # The history is not linearizable. `stuck` is the operation with the impossible answer, and `missed` is the
+        # write that it should have seen. These two are enough if the write was acknowledged before `stuck` began.
+        # Otherwise it takes other operations to rule the answer out, such as a read that had seen the write.
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
         others = check.contradiction.involved[-3:]
         if missed is None:
@@ -447,7 +484,7 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         else:
             cited = [missed, *others, stuck]
     elif check.cycle is not None:
-        cited = [step.before for step in check.cycle.steps[:MAX_FINDINGS]]
+        cited = [step.before for step in check.cycle.steps[:MAX_FACTS]]
     else:
         cited = _typical_rows(recording, check.evidence, by_row)
     return [by_row[index] for index in cited if index in by_row]
@@ -460,27 +497,28 @@ def _is_confirmed_before(write: Call | None, later: Call | None) -> bool:
 
 
 def _typical_rows(recording: Recording, evidence: Sequence[Evidence], by_row: dict[int, Call]) -> list[int]:
-    """Return a few rows of the history that stand for all findings of a check, which are much alike.
+    """Return the indexes of a few rows of the history that stand for all the evidence of a check.
 
-    An early finding shows the damage, and the last one often shows how it was noticed.
+    The pieces of evidence are much alike, so two are enough. An early piece shows the damage, and the last piece often
+    shows how the damage was noticed.
     """
-    findings = [finding for finding in evidence if finding.operations]
-    if not findings:
+    pieces = [piece for piece in evidence if piece.operations]
+    if not pieces:
         return []
-    damage = findings[0]
-    for finding in findings:
-        call = by_row.get(finding.operations[0])
+    damage = pieces[0]
+    for piece in pieces:
+        call = by_row.get(piece.operations[0])
         if call and _went_to_leader(recording, call):
-            damage = finding
+            damage = piece
             break
-    return [*damage.operations[:2], findings[-1].operations[-1]]
+    return [*damage.operations[:2], pieces[-1].operations[-1]]
 
 
 def _faults_to_blame(
     phases: Phases, check: CheckResult, first_ns: int, last_ns: int, *, is_seen_at_the_end: bool
 ) -> list[FaultPeriod]:
     """Return the faults that the check names, or else those active during its evidence, or else the nearest one."""
-    occurrences = set().union(*(finding.faults for finding in check.evidence))
+    occurrences = set().union(*(piece.faults for piece in check.evidence))
     named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
     if named:
         return named[-MAX_FAULTS:]
@@ -506,7 +544,10 @@ def _went_to_leader(recording: Recording, call: Call) -> bool:
 
 
 def _with_named_calls(excerpt: Excerpt, calls: Sequence[Call]) -> Excerpt:
-    """Return the excerpt with the operations whose commands its cited events name, as further evidence."""
+    """Return the excerpt with more operations as evidence, if its cited events name the commands of clients.
+
+    For example, a check may cite the event in which a node applied a write. We then add the operation of that write.
+    """
     threads = {thread_of_command(event, excerpt.messages) for event in excerpt.cited if isinstance(event, Emitted)}
     named = _by_index(call for call in calls if call.invoked.index in threads)
     evidence = replace(excerpt.evidence, calls=excerpt.evidence.calls.union(named))
@@ -514,7 +555,10 @@ def _with_named_calls(excerpt: Excerpt, calls: Sequence[Call]) -> Excerpt:
 
 
 def _with_few_rivals(calls: Sequence[Call]) -> list[Call]:
-    """Return the calls, but of several that race only the first two to succeed: a winner, and one that it outran."""
+    """Return the calls, but keep only MAX_RIVALS of the calls that race with each other.
+
+    We prefer the calls that succeeded first, so that the diagram shows the winner and one call that it outran.
+    """
     kept: list[Call] = []
     for call in sorted(calls, key=lambda call: (call.outcome != "ok", call.ended_ns)):
         rivals = [other for other in kept if other.invoked.time <= call.invoked.time < other.ended_ns]
@@ -524,7 +568,10 @@ def _with_few_rivals(calls: Sequence[Call]) -> list[Call]:
 
 
 def _rival(excerpt: Excerpt, calls: dict[int, Call], workload: dict[int, Call]) -> Call | None:
-    """Return the first operation that raced with one of these and names its ballot."""
+    """Return the first operation that one of `calls` has outrun, or None.
+
+    Such an operation began before the winner ended, and one of its messages names the winner's ballot.
+    """
     for message in excerpt.messages:
         if message.thread is None or message.thread not in workload:
             continue
@@ -563,7 +610,7 @@ class _ExampleCalls:
         self._takeover = next((term for term in terms_of(recording) if start_ns < term.start_ns <= end_ns), None)
 
         self._eventful_threads = {event.thread for event in excerpt.events if event.row.event in excerpt.shown_events}
-        self._hit_threads: set[Thread] = set()  # By a fault or a loss.
+        self._hit_threads: set[Thread] = set()  # Threads with a request that was lost or hit by a fault.
         self._types_by_thread: defaultdict[Thread, set[str]] = defaultdict(set)
         for message in _requests_between_nodes(recording, excerpt):
             self._types_by_thread[message.thread].add(message.row.type)
@@ -578,13 +625,15 @@ class _ExampleCalls:
         if not self._needs_normal(normal, served):
             return [*served, *unserved[:1]]
 
-        if self._takeover and unserved:  # Beside an election and two operations, only a short one has room.
+        # An election and two other operations leave little room, so take the unserved operation with the fewest types
+        # of request.
+        if self._takeover and unserved:
             unserved = [min(unserved[:MAX_CANDIDATES], key=lambda call: len(self._request_types(call)))]
         examples = [*normal, *served, *self._best(unserved)]
         return examples or self._during[:1]
 
     def _under_fault(self) -> tuple[list[Call], list[Call]]:
-        """Return the examples that were served despite the fault, and all candidates for one that was not."""
+        """Return two lists: the chosen examples that were served despite the fault, and all unserved candidates."""
         if not self._needs_effect_of_fault():
             return [], []
         excerpt, takeover = self._excerpt, self._takeover
@@ -607,29 +656,35 @@ class _ExampleCalls:
         return [call for call in self._during if not call.is_in_time and call.due_ns > since_ns]
 
     def _needs_effect_of_fault(self) -> bool:
+        """Return whether the diagram needs examples of how operations fared under the fault."""
         if not self._excerpt.faults:
             return False
-        if self._has_victim and self._is_failure:  # Both the cause and its effect are shown.
+        if self._has_victim and self._is_failure:  # The victim shows the cause, and the evidence its effect.
             return False
         if self._takeover:  # The reader wants to see the new leader serve.
             return True
         return not (self._has_victim or self._has_evidence)
 
     def _needs_normal(self, normal: Sequence[Call], served: Sequence[Call]) -> bool:
-        """Return whether there is nothing else to show, or the normal example has requests that the others lack."""
+        """Return whether the diagram needs the example of a normal operation.
+
+        It does if there is nothing else to show, or if the normal operation has a type of request that the other
+        operations do not show. We assume that a victim shows all routine requests.
+        """
         if not (self._excerpt.faults or self._has_victim or self._has_evidence):
             return True
         counts: Counter[str] = Counter()
         for call in self._early:
             counts.update(self._request_types(call))
-        # A request that few operations cause is no routine. Its first use settles something, as a ballot of Paxos does.
+        # Only routine requests, which many operations cause, can count as shown. A rare request settles something when
+        # it is first used, as a ballot of Paxos does, so that first use is worth showing.
         shown = {name for name, count in counts.items() if count > len(self._recording.info.nodes)}
         if not self._has_victim:
             shown &= set().union(*map(self._request_types, served))
         return any(self._request_types(call) - shown for call in normal)
 
     def _best(self, calls: Sequence[Call], *, prefers_hit: bool = True) -> list[Call]:
-        """Return the one of the first calls that shows most, if there is any."""
+        """Return a list with the most telling of the first MAX_CANDIDATES calls, or an empty list if there are none."""
         if not calls:
             return []
 
@@ -664,7 +719,7 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
 
 
 def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[TracedMessage]:
-    """Return the messages that are no answers, and that make their operation worth following."""
+    """Return the requests that nodes sent each other. An operation that causes such requests is worth following."""
     nodes = set(recording.info.nodes)
     return [each for each in excerpt.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
 
@@ -675,7 +730,10 @@ def _threads_of(actions: Iterable[Action]) -> Iterator[int]:
 
 
 def _victim(excerpt: Excerpt, calls: Sequence[Call]) -> Thread:
-    """Return the first operation that a fault targeted. Without faults, the first to succeed despite a lost message."""
+    """Return the thread of the first operation that a fault targeted, or None.
+
+    In an excerpt without faults, the victim is the first operation that succeeded although it lost a message.
+    """
     if excerpt.faults:
         return next(_threads_of(excerpt.fault_targets), None)
     successes = {call.invoked.index for call in calls if call.outcome == "ok"}
@@ -686,7 +744,11 @@ def _victim(excerpt: Excerpt, calls: Sequence[Call]) -> Thread:
 
 
 def _required_threads(excerpt: Excerpt, victim: Thread) -> set[int]:
-    """Return the excerpt's threads, the first two that caused a cited event, the victim, and those of milestones."""
+    """Return the threads that the diagram must follow.
+
+    These are the threads that the excerpt already has, the first two threads that caused an event of the evidence, the
+    victim, and the threads that reached a milestone.
+    """
     cited_events = [action for action in excerpt.cited if isinstance(action, Emitted)]
     of_evidence = list(dict.fromkeys(_threads_of(cited_events)))
     threads = {*excerpt.threads, *of_evidence[:2]}

@@ -1,6 +1,8 @@
 """Picks the steps of an excerpt that its pattern calls key steps, and labels them with the pattern's explanations.
 
-The outline of a run (reports/timeline/outline.py) tells these steps between the facts of the timeline.
+A *key step* is a message or an event that a pattern explains in a few words, such as "Try: reserve what this
+transaction needs". The outline of a run (reports/timeline/outline.py) tells these steps between the facts of the
+timeline. An *action* is a message or an event, and its *thread* is the operation that caused it (threads.py).
 """
 
 from collections.abc import Iterator
@@ -34,7 +36,11 @@ def key_steps_of(recording: Recording, excerpt: Excerpt) -> Iterator[Step]:
 
 
 def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
-    """Return the actions with an explanation, but of only one transaction, because two would read as one."""
+    """Return the actions of the excerpt that the pattern explains.
+
+    If they belong to transactions, we keep only the most relevant transaction, and the actions without a thread. A
+    reader would mistake the mixed steps of two transactions for one transaction.
+    """
     explained = []
     for entry in excerpt.entries:
         if isinstance(entry, Action) and entry in excerpt.actions and _explanation(info, entry):
@@ -56,7 +62,8 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
     yield from (message for message in messages if message.faults)
 
     others = [*excerpt.milestone_events, *explained]
-    # A refusal that happened by chance would hide how the protocol works, but in a script a refusal is intended.
+    # Refused transactions come last, because a refusal that happened by chance would hide how the protocol works. In a
+    # script, a refusal is intended, so the order stays.
     if not info.load.is_scripted:
         refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
         others.sort(key=lambda action: action.thread in refused)

@@ -1,7 +1,7 @@
 """Turns the faults and events of an excerpt into notes.
 
 a crash, pause or stall    a note on its nodes where it begins, and one where it ends
-another fault              the same, but across all lifelines
+another fault              a note across all lifelines where it begins, and one where it ends
 an event                   a note on its node, if it is evidence, changes the leader, or has a caption (words.py)
 a change of variables      a note on its node
 """
@@ -24,8 +24,9 @@ from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
 MAX_LOCAL_COMMIT_NS = NS_PER_MS // 2
+"""A transaction that commits this soon after it was prepared or decided is *local*: it has asked no other node."""
 MAX_LOCAL_COMMIT_ENTRIES = 4
-"""A transaction that commits this soon after it was prepared or decided has asked no other node."""
+"""How many of the following entries of the logs are searched for the commit of a local transaction."""
 
 
 class Notes:
@@ -56,7 +57,7 @@ class Notes:
             yield note
 
     def of_event(self, event: Emitted) -> Iterator[Note]:
-        """Yield the note of an event, if it is shown. Of the runner's events, only an unexpected exit is."""
+        """Yield the note of an event, if it is shown. Of the runner's events, we show only an unexpected exit."""
         row = event.row
         if row.role == RUNNER:
             if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
@@ -82,7 +83,8 @@ class Notes:
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 
         if row.fault.targets_certain_messages(fault.row) and not self._excerpt.shows_each_fault:
-            rank = StepRank.REPEAT  # The arrows of these messages show the fault, provided that they get a row.
+            # The note gets the lowest rank, because the arrows of the targeted messages already show the fault.
+            rank = StepRank.REPEAT
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
 
     def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note | None:
@@ -125,7 +127,10 @@ def event_kind(row: EventRow, info: RunInfo) -> NoteKind:
 
 
 def commits_at_once(row: EventRow, following: Sequence[Entry]) -> bool:
-    """Return whether an event is the decision or the preparation of a local transaction. Its commit says it all."""
+    """Return whether an event prepares or decides a transaction that the same node commits at once.
+
+    Such an event needs no note, because the note of the commit tells the reader enough.
+    """
     if row.event not in ("decided", "prepared"):
         return False
     commits = [entry.row for entry in following if isinstance(entry, Emitted) and entry.row.event == "committed"]

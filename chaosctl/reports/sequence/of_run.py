@@ -1,7 +1,8 @@
 """Puts together the sequence diagram of a run.
 
-An application's diagram follows one request (request.py). Any other run is one on nodes: a pattern, a user's node
-program, or servers. Its excerpt becomes arrows and notes, and the clients and the busiest nodes get a lifeline.
+An application's diagram follows one request (request.py). The diagram of a pattern, a user's node program or a service
+shows nodes. For such a run, excerpt.py chooses the *excerpt* to show, whose entries then become arrows and notes. The
+clients and the busiest nodes get a lifeline.
 
 If a partition cuts the nodes in two, its second group is the *far side*. It stands on the right, behind a `Wall`.
 """
@@ -65,7 +66,7 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     if failed is None:
         return diagram
 
-    times_ns = [step.time_ns for step in diagram.steps] + [finding.time_ns or 0 for finding in failed.evidence]
+    times_ns = [step.time_ns for step in diagram.steps] + [piece.time_ns or 0 for piece in failed.evidence]
     if failed.overdue is not None:
         times_ns.append(failed.overdue.until_ns or run.recording.info.end_ns)
     text = printable(f"{name}: {failed.why}")
@@ -136,7 +137,8 @@ def _operations_to_draw(recording: Recording, excerpt: Excerpt, arrows: Arrows) 
     for call in excerpt.calls.values():
         for row in call.rows:
             rows[row.index] = row, call
-    # Of an operation that is not followed, a row may still be a cause. The diagram then shows how it began.
+    # The request of an operation that we do not follow may still have caused a step that we show. The diagram then gets
+    # the invocation of that operation, but not its completion.
     causing = {
         action.thread for action in excerpt.actions if isinstance(action, TracedMessage) and arrows.is_request(action)
     }
@@ -157,7 +159,7 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
             case Operation() if entry.index in undrawn:
                 steps = [arrows.of_operation(*undrawn.pop(entry.index))]
             case TracedMessage() if (row := arrows.answer_before_crash(entry)) and row.index in undrawn:
-                # At its arrival, it would seem to come from a node that is down.
+                # Draw the answer where it was sent. At its arrival, it would seem to come from a node that is down.
                 yield row, replace(arrows.of_operation(*undrawn.pop(row.index)), time_ns=entry.row.time)
             case TracedMessage():
                 steps = arrows.of_departure(entry)
@@ -169,12 +171,17 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
                 following = excerpt.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
                 steps = () if commits_at_once(entry.row, following) else notes.of_event(entry)
         yield from ((entry, step) for step in steps)
-    for _, (row, call) in sorted(undrawn.items()):  # The excerpt was too long to read whole.
+    # If the excerpt was too long to read whole, its entries lack some operations. We draw those too.
+    for _, (row, call) in sorted(undrawn.items()):
         yield row, arrows.of_operation(row, call)
 
 
 def _drawing_order(drawn: tuple[Entry, Step]) -> tuple[int, int]:
-    """Return a sort key. In one instant, the nodes act, this sets off a fault, and that breaks connections."""
+    """Return a sort key that orders steps by time, and puts causes before their effects within one instant.
+
+    First come the steps of the nodes, then a fault that those steps triggered, and then the operations whose
+    connections the fault broke.
+    """
     entry, step = drawn
     if isinstance(entry, Operation) and "connection-broken" in (entry.error or ()):
         return step.time_ns, 2
@@ -218,7 +225,8 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
     roles = tuple(role for role in shown_roles if node in info.placement[role])
     if special_roles and roles and leaders.intersection(info.placement[roles[0]]):
         return ("standby",)  # It shares a special role with the leader, and so can replace it.
-    return roles[:1] if info.leader_event else roles  # Beside "leader", the first role stands for all.
+    # In a system with leaders, we name only the first role of each other node.
+    return roles[:1] if info.leader_event else roles
 
 
 def _on_lifelines(steps: Sequence[Step], names: Sequence[str]) -> Iterator[Step]:

@@ -1,11 +1,15 @@
 """Tells which steps of an excerpt explain which, and which of them the reader needs most.
 
-A diagram has few rows. It fills them with *parts*, each drawn whole and with all its causes, or not at all:
+A diagram has few rows. It fills them with *parts*. A part is a group of steps, such as all steps of one operation,
+which is drawn whole and with all its causes, or not at all. The parts come in this order:
 
 1. The faults, the evidence of a failure, and what the faults targeted.
-2. The changes of the leader that precede a failure, the latest first. Then the first change, with all its election.
+2. The changes of the leader that precede a failure, the latest first. Then the first change and its election.
 3. The milestones, and the operations that the excerpt follows.
 4. What the sides of a partition learn when it heals, and the faults that the arrows already show.
+
+An *entry* is an item of the run's logs, an *action* is an entry that is a message or an event, and a *step* is the
+arrow or note that shows an entry.
 """
 
 from collections import defaultdict
@@ -36,7 +40,7 @@ class Priorities:
         """Yield the parts, the most important first."""
         faults = [step for entry, step in self._drawn if isinstance(entry, FaultRow)]
         node_faults = [step for step in faults if step.lifelines]
-        max_notes = 2 * MAX_FAULTS  # A fault has one where it starts, and one where it ends.
+        max_notes = 2 * MAX_FAULTS  # A fault has a note where it starts, and a note where it ends.
         for step in node_faults[:max_notes]:
             yield [step]
         for _, step in reversed(self._drawn):
@@ -59,7 +63,9 @@ class Priorities:
 
     def _followed_operations(self) -> Iterator[list[Step]]:
         calls = self._excerpt.calls
-        if self._is_scripted:  # Its operations may race. The first to succeed has won, and the others adopt its result.
+        # The operations of a script may race. The first to succeed has won, and the others adopt its result. So the
+        # winner's answer matters most, then all requests, and then the other answers.
+        if self._is_scripted:
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
             ends = [[self._operations[call.last.index]] for call in ordered]
             starts = [self._operations[thread] for thread in calls]
@@ -69,13 +75,18 @@ class Priorities:
             if thread not in self._excerpt.evidence.calls:
                 rows = [self._operations[row.index] for row in call.rows]
                 steps = self._steps_of(thread)
-                # If the whole thread has no room, it may fit up to its answer, or else as only request and answer.
+                # Offer three parts, in case the larger ones do not fit: all steps of the operation, its steps up to the
+                # answer, and only its request and its answer.
                 yield [*rows, *steps]
                 yield [*rows, *(step for step in steps if step.time_ns <= call.ended_ns)]
                 yield rows
 
     def _elections(self) -> Iterator[list[Step]]:
-        """Yield new leaders, and the background before the first. The logs do not tell why a timer was set."""
+        """Yield the parts that show new leaders, and the election of the first new leader.
+
+        We cannot find an election by following causes, because the logs do not tell why a timer was set. So we take all
+        steps before the victory that belong to no operation.
+        """
         start_ns, failure_ns = self._excerpt.start_ns, self._excerpt.evidence.last_ns
         victories: list[Step] = [step for _, step in self._drawn if isinstance(step, Note) and step.kind == "leads"]
         before_failure = [step for step in victories if start_ns <= step.time_ns < failure_ns]
@@ -102,7 +113,11 @@ class Priorities:
         return [step for entry, step in self._drawn if isinstance(entry, Action) and entry.thread == thread]
 
     def _link(self) -> None:
-        """Carry the causes of the entries over to their steps. An entry without a step passes its causes on."""
+        """Fill `causes` with the steps that led to each step, by following the causes of their entries.
+
+        Entries without a step are bridged: if A caused B, B caused C, and B is not drawn, then A becomes the cause of
+        C.
+        """
         steps = {id(entry): step for entry, step in self._drawn}
         for thread, call in self._excerpt.calls.items():
             if call.completed:

@@ -43,7 +43,10 @@ def diagram_of_request(flow: RequestFlow) -> Diagram:
 
 
 def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | FaultPeriod], list[Note]]:
-    """Return the steps without the retries that are like the one before, and a note in place of each series."""
+    """Return the steps without repetitive retries, and the notes that replace those retries.
+
+    If several consecutive retries of the client went the same way, we keep the first, and a note counts the others.
+    """
     hops = [step for step in steps if isinstance(step, Hop)]
     retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
     left_out: set[int] = set()
@@ -62,7 +65,10 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
 
 
 def _without_reads(retry: list[Hop]) -> list[object]:
-    """Return what equal retries share. Reads do not count, because a restarted program must fill its caches."""
+    """Return the key by which we compare retries: the sender, the label and the fate of each message.
+
+    Reads are left out, because a restarted program makes extra reads to fill its caches.
+    """
     return [(hop.sender, hop.label, hop.fate) for hop in retry if not hop.is_read]
 
 
@@ -76,7 +82,7 @@ def _fault_note(fault: FaultPeriod) -> Note:
 
 
 def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str, str] | None:
-    """Return the link of a message that may share a row with its neighbours: a read, or a write before a commit."""
+    """Return the sender and the receiver of a message that may be folded, or None if the step needs its own row."""
     if isinstance(step, FaultPeriod) or step.is_hit or step.commits or step.is_answer or step.is_clue:
         return None
     is_foldable = step.sender != CLIENT and (folds_writes or step.label.startswith("SELECT"))

@@ -1,8 +1,10 @@
 """Chooses the operations that show how a service failed, where the evidence of its check does not.
 
 A check stops at the first wrong answer, but a report begins with the worst harm. So if writes are lost, the diagram
-shows one of them, and the read that missed it. And a node that never serves again gives no wrong answer to cite, so the
-diagram shows its last failure.
+shows a lost write, and the read that missed it.
+
+A node that never serves again gives no wrong answer that a check could cite. The diagram then shows the last operation
+that failed at this node.
 """
 
 from msgspec.structs import replace
@@ -22,7 +24,7 @@ from chaosctl.reports.sequence.excerpt import excerpt_of_failure
 from chaosctl.reports.sequence.words import request_words
 
 MAX_FAULTS_OF_LOSS = 3
-"""If more lie between a write and its read, the diagram cites only the likeliest."""
+"""If more faults than this may have lost a write, the diagram shows only the likeliest fault."""
 
 
 def lost_operations(run: StoredRun) -> frozenset[int]:
@@ -36,27 +38,36 @@ def lost_operations(run: StoredRun) -> frozenset[int]:
 
 
 def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str, CheckResult]:
-    """Return the name and the evidence of what to draw for this failed check. Mostly, they are its own."""
+    """Return the name and the result of the failure to draw, given the failed check `name`.
+
+    Usually, these are the arguments themselves. If writes are lost and the check's evidence does not show that well, a
+    lost write replaces the evidence. If the system never served again, its last failed operation is added.
+    """
     recording = run.recording
     lost = lost_operations(run)
     if lost and (losses := main_losses(recording)):
         write, read, faults = losses[0]
         cited = excerpt_of_failure(recording, check).calls
-        # A final read hides when the loss happened. All faults lie before it, and would seem to be the cause.
+        # If the check cites a final read, we prefer an earlier read that shows the loss. A final read comes after all
+        # faults, so all of them would seem to be the cause.
         is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
         if lost.isdisjoint(cited) or is_cited_late:
             loss = _loss_evidence(write, read, faults)
             if check.tells_loss:
                 return name, CheckResult(check.result, check.why, [loss])
             return "lost-writes", CheckResult(check.result, loss.text, [loss])
-    cites_operations = any(finding.operations for finding in check.evidence)
+    cites_operations = any(piece.operations for piece in check.evidence)
     if check.overdue and not cites_operations and (failure := _last_failure(recording)):
         return name, replace(check, evidence=[*check.evidence, failure])
     return name, check
 
 
 def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> Evidence:
-    """Cite both operations, and the last faults before the read. The diagram begins with the first of those."""
+    """Return evidence that cites a lost write, the read that missed it, and the faults that may have lost it.
+
+    If there are too many faults, we cite only the last fault before the read. A final read does not show when the loss
+    happened, so we then cite the first fault.
+    """
     if len(faults) > MAX_FAULTS_OF_LOSS:
         faults = faults[:1] if read.invoked.final else faults[-1:]
     text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'
@@ -65,7 +76,10 @@ def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> 
 
 
 def _last_failure(recording: Recording) -> Evidence | None:
-    """Cite the last failed attempt at an operation that the system never served again, preferably a required one."""
+    """Return evidence that cites the last failed attempt at an operation that the system never served again.
+
+    If there are several such operations, we prefer one that the system is required to serve.
+    """
     outages = events_of(recording, NotRecovered)
     if not outages or not outages[0].unserved:
         return None

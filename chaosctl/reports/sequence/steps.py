@@ -34,12 +34,13 @@ class StepRank(IntEnum):
     CLUE = 2
     """A message that a fault targeted, a commit, or a rare event."""
     STEP = 3
+    """An ordinary message or event."""
     REPEAT = 4
-    """Like earlier steps."""
+    """A step that tells nothing new, usually because several earlier steps were like it."""
 
 
 MAX_ALIKE = {StepRank.TURN: 4, StepRank.CLUE: 6, StepRank.STEP: 2}
-"""How many steps with one topic keep their rank."""
+"""By rank, how many steps with the same topic keep that rank. Any further step drops to REPEAT."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,7 +49,7 @@ class _Step:
 
     time_ns: int
     joined_ns: tuple[tuple[str, int], ...] = ()
-    """The other lifelines that took this step, each with its own time."""
+    """For each step that was joined into this one: the lifeline that acted, and when it did."""
     operation: int | None = None
     """The operation that caused it, as the index of its invocation, if that is known."""
     transaction: str = ""
@@ -203,7 +204,10 @@ def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
 
 
 def _count_retries(rows: Iterable[Step]) -> list[Step]:
-    """Count equal arrows in the first of them. The rows are joined, so a message to several nodes counts as one."""
+    """Replace the retries of an arrow by a count on the first arrow, which then reads "prepare (3 times)".
+
+    `rows` must already be joined, so that a message to several nodes counts once.
+    """
     counted: list[Step] = []
     first_positions: dict[object, int] = {}
     for row in rows:
@@ -212,7 +216,8 @@ def _count_retries(rows: Iterable[Step]) -> list[Step]:
         if isinstance(row, Arrow) and not row.is_of_request:
             key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
             position = first_positions.setdefault(key, len(counted))
-            # A message that arrives may change something, so only an unbroken series of those counts as one row.
+            # A lost retry is counted even if other rows lie in between. A retry that arrives may change something, so
+            # it is counted only if it directly follows the first arrow.
             is_retry = position < len(counted)
             is_consecutive = position == len(counted) - 1
             if is_retry and (row.is_lost_to_all or is_consecutive):
@@ -225,7 +230,7 @@ def _count_retries(rows: Iterable[Step]) -> list[Step]:
 
 
 def _rank_repeats(steps: Sequence[Step]) -> list[Step]:
-    """Lower the rank of steps that are like many earlier ones. A lost message is not like one that arrives."""
+    """Lower the rank of steps whose topic many earlier steps had. Lost messages are counted separately."""
     counts: Counter[tuple[str, bool]] = Counter()
     ranked = []
     for step in steps:

@@ -23,7 +23,7 @@ from chaosctl.support.text import printable
 
 MAX_SPACING = 26
 MIN_SPACING = 4
-"""Columns from one lifeline to the next."""
+"""The bounds for the number of columns from one lifeline to the next."""
 
 WORDS_COLUMNS = 26
 """The room to the right of the last lifeline."""
@@ -63,7 +63,11 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
 
 
 def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols) -> tuple[str, list[tuple[str, str]]]:
-    """Return a heading, and for each row its drawing without words and the lifelines below it. All have one width."""
+    """Draw rows on narrow lifelines and without words, so that the caller can put its own text beside them.
+
+    Returns a heading with the names of the lifelines, and two strings for each row. The first has the row's arrow or
+    note. The second has only the lifelines, for when the caller's text takes more lines. All have the same width.
+    """
     names = _initials([printable(name) for name, _ in diagram.lifelines])
     spacing = max(2, *map(len, names)) + 1
     width = spacing * len(names)
@@ -77,7 +81,7 @@ def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols)
 
 
 def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
-    """Explain the signs in these rows that no words beside them explain."""
+    """Return the legend for `narrow_lines`: the signs for a leader, a partition and a lost message, if they occur."""
     is_used = {
         "┃ leads": any("leader" in row.states for row in rows),
         "╏ partition": any(row.is_split for row in rows),
@@ -119,7 +123,11 @@ class _Layout:
             yield from self._headings(lifelines)
 
     def _headings(self, lifelines: Sequence[Lifeline]) -> Iterator[str]:
-        """Yield the lines of the headings. Those too wide to stand side by side take turns on several levels."""
+        """Yield the lines with the name and the roles of each lifeline.
+
+        If the headings are too wide to stand side by side, they are staggered over several *levels*. With two levels,
+        the first and the third heading are on top, and the second and the fourth below them.
+        """
         widest = 0
         for name, roles in lifelines:
             unbreakable = [name.strip(), *re.split("[ -]", _role_words(name, roles))]
@@ -177,7 +185,8 @@ class _Layout:
     def _draw_arrow(self, line: "_Line", arrow: Arrow, columns: Sequence[int]) -> None:
         """Draw a shaft across the `columns` of an arrow's lifelines, and a head wherever it reaches a receiver."""
         left, right = columns[0], columns[-1]
-        line.write(left + 1, "─" * (right - left - 1))  # Unbroken, or a receiver would seem to forward the message.
+        # The shaft covers the lifelines that it crosses. Otherwise a receiver would seem to forward the message.
+        line.write(left + 1, "─" * (right - left - 1))
         senders = [self._columns[name] for name in arrow.senders]
         for column in senders:
             line.write(column, {right: "┤", left: "├"}.get(column, "┼"))
@@ -223,7 +232,7 @@ def _sign_of(note: Note) -> str:
 
 
 def _role_words(name: str, roles: Sequence[str]) -> str:
-    """Return the roles to write below a name. "acceptor-1" needs none."""
+    """Return the roles to write below a name, except a role that is part of the name, as in "acceptor-1"."""
     return printable(", ".join(role for role in roles if role not in name))
 
 

@@ -1,22 +1,27 @@
 """Tells what caused each message and event, so that a diagram can go back from a row to what led to it.
 
-The nodes of a pattern record the message that each task serves (node/causes.py). From that, a row follows from:
-
-1. Its recorded cause. If that is one of a *round*, such as the votes of an election, from all that have arrived.
-2. The request that it answers, and the row that its task wrote before it.
-3. Without a message that woke its task: the last row of its node for the same operation, or the lost message that it
-   repeats. A row with the ID of a transaction or a task belongs to the operation that first named this ID.
-4. If it is an answer that names a ballot which its request lacks: the request that brought this ballot.
-
-A *thread* is an operation with all that it caused. What remains is *background*: a node did it because a timer fired.
-So are all heartbeats, and all messages of an election.
+An *action* is a message that a node sends, or an event that it emits. A *thread* is an operation with all actions that
+it caused. The other actions are the *background*: a node took them because a timer fired. Heartbeats and the messages
+of an election always count as background.
 
     c1 ─ write ─► n1         begins the thread of this write
     n1 ─ append ─► n2        the same thread: its cause is the write
     n2 ─ ok ─► n1            the same thread
     n1 ─ heartbeat ─► n2     background
 
-Other programs record no causes. There, the message that a node has just received stands in, and the diagram says so.
+The nodes of a pattern record which message has woken each of their tasks (node/causes.py). From that record, we derive
+these causes of an action:
+
+1. The message that woke the task. This message may be part of a *round*, which is a broadcast or the answers to a
+   broadcast, such as the votes of an election. Then each message of the round that has reached the node is a cause.
+2. The request that the action answers, and the previous action of the same task.
+3. The node's last action for the same operation, if no message of that operation woke the task. An action that names
+   the ID of a transaction or a job belongs to the operation that first named this ID.
+4. The lost message that the action sends again.
+5. If an answer names a ballot that its request did not have: the earlier request that brought this ballot to the node.
+
+Programs other than patterns record no causes. We then assume that a node reacts to the message that it has just
+received, and the diagram says so.
 """
 
 from collections import defaultdict
@@ -34,10 +39,10 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.support.units import NS_PER_MS
 
 MAX_ROWS = 60_000
-"""After this many rows, only faults and what becomes of known messages are read."""
+"""After this many entries, we read only the faults, and the rows that tell what became of known messages."""
 
 ROWS_AFTER_FAULT = MAX_ROWS // 2
-"""So many are read whole wherever a fault starts or ends, even after MAX_ROWS."""
+"""After the start or the end of a fault, we read this many entries without skipping any, even beyond MAX_ROWS."""
 
 MAX_TOTAL_ROWS = 2 * MAX_ROWS
 
@@ -45,7 +50,10 @@ REACTION_NS = 3 * NS_PER_MS
 """How soon a program that records no causes is taken to react to a message."""
 
 MIN_PERIODIC_ROUNDS = 8
-"""A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
+"""How often the background must send a type of message before we take it for an undeclared heartbeat.
+
+The messages must also be spread over more than half of the time span.
+"""
 
 Ballot = tuple[int, str]
 """A number, and the node that owns it."""
@@ -66,13 +74,13 @@ class TracedMessage:
     """The message that it answers."""
     causes: "list[Action]" = field(repr=False)
     round: "list[TracedMessage]" = field(repr=False)
-    """It and its siblings: the copies of a message to several nodes, or what these nodes sent in return."""
+    """This message and its siblings: all copies of one broadcast, or all that its receivers sent in return."""
     lost_because: str = ""
     delivered_ns: int | None = None
     faults: set[int] = field(default_factory=set)
     """The fault occurrences that affected it."""
     sources: "list[TracedMessage]" = field(default_factory=list, repr=False)
-    """Those of its causes whose ballots it names. They are often the work of a rival."""
+    """The earlier requests that brought the ballots which this answer names. They often belong to a rival."""
 
     @property
     def name(self) -> str:
@@ -97,7 +105,11 @@ class Emitted:
 
     @cached_property
     def name(self) -> str:
-        """The name of its event. A change of variables is named by its edits, so a cut differs from an append."""
+        """The name of the event.
+
+        A change of variables is named after its edits, such as "log=" for a write and "log-" for a removal. So cutting
+        a log short does not count as the same kind of event as appending to it.
+        """
         change = change_in(self.row)
         if not change:
             return self.row.event
@@ -135,7 +147,11 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int, *, reads_a
 
 
 def with_causes(actions: Iterable[Action], threads: frozenset[int]) -> set[Action]:
-    """Return the actions with all that led to them: in the background, in `threads`, or where a ballot came from."""
+    """Return the actions together with their direct and indirect causes.
+
+    We follow a cause only if it is in the background, in one of `threads`, or in a thread that brought a ballot which
+    one of the found messages names.
+    """
     found: set[Action] = set()
     allowed = {None, *threads}
     pending = list(actions)
@@ -166,7 +182,10 @@ def thread_of_command(event: Emitted, messages: Iterable[TracedMessage]) -> Thre
 
 
 def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
-    """Return the ID of the transaction or task in a message or an event, or in its first objects, or else ""."""
+    """Return the ID of the transaction or task that a message or an event names, or "" if it names none.
+
+    We look in the fields themselves and one level deeper: in each object, and in the first item of each list.
+    """
     for value in (fields, *fields.values()):
         table = value[0] if isinstance(value, list) and value else value
         if not isinstance(table, dict):
@@ -178,7 +197,11 @@ def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
 
 
 class _Wake(NamedTuple):
-    """One time that a task of a node woke up: for the message `cause`, or for a `timer` while it served that."""
+    """Identifies one time that a task of a node woke up.
+
+    If `timer` is 0, the message with the ID `cause` woke the task. Otherwise that timer woke it, and `cause` is the
+    message that the task was handling, or 0 for none.
+    """
 
     node: str
     cause: int
@@ -192,16 +215,19 @@ class _Tracker:
         self._info = recording.info
         self._messages: dict[int, TracedMessage] = {}  # By the ID of their row.
         self._requests: dict[tuple[str, int | None], TracedMessage] = {}  # By sender and msg_id.
-        self._by_content: dict[tuple[str, str], TracedMessage] = {}  # The latest by sender and body.
+        self._by_content: dict[tuple[str, str], TracedMessage] = {}  # The latest message, by its sender and body.
         self._rounds: dict[tuple[object, Thread, str], list[TracedMessage]] = {}  # By origin, thread and type.
-        self._operations: dict[str, Thread] = {}  # The latest of each client.
+        self._operations: dict[str, Thread] = {}  # The latest operation of each client.
         self._by_work_id: dict[str, Thread] = {}
-        self._written: dict[_Wake, Action] = {}  # The last row of a task.
+        self._written: dict[_Wake, Action] = {}  # The last action that a task took after each wake-up.
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
         self._last_deliveries: dict[str, Delivered] = {}  # By node.
         self._event_ids: set[str] = set()
         self._by_ballot: defaultdict[tuple[str, Ballot], dict[str, TracedMessage]] = defaultdict(dict)
-        """By node and ballot, the first request of each type that the node has answered to the ballot's owner."""
+        """The requests that brought each ballot to each node. The keys are (node, ballot), and then the message type.
+
+        We keep the first request of each type that the ballot's owner sent and that the node answered.
+        """
 
     def continues(self, row: Row) -> bool:
         """Return whether a row tells what became of a known message: it arrives, is lost, or is lost and sent again."""
@@ -221,7 +247,9 @@ class _Tracker:
             case Operation(type="invoke"):
                 self._operations[row.client] = row.index
             case FaultRow(phase="applied"):
-                self._by_ballot.clear()  # The rivals of an earlier time would take the rows that the fault needs.
+                # Forget the ballots from before the fault. Otherwise their operations would be drawn as causes, and
+                # would take the rows that the diagram needs for the fault.
+                self._by_ballot.clear()
         return row
 
     def _sent(self, row: MessageRow) -> TracedMessage:
@@ -283,6 +311,7 @@ class _Tracker:
         return event
 
     def _wake_of(self, node: str, row: MessageRow | EventRow) -> _Wake:
+        """Return what woke the task that wrote this row. If the program records no causes, guess from the timing."""
         if self._info.setup.records_causes or node in self._operations:
             return _Wake(node, row.cause, row.timer)
         last = self._last_deliveries.get(node)
@@ -291,6 +320,12 @@ class _Tracker:
         return _Wake(node, cause=0, timer=row.time // REACTION_NS)
 
     def _thread_of(self, wake: _Wake, fields: dict[str, Any], request: TracedMessage | None) -> Thread:
+        """Return the thread of a new action.
+
+        A client's message belongs to the client's latest operation, and an answer to the thread of its request. Any
+        other action belongs to the thread of the transaction that it names, or else to the thread of the message that
+        woke its task.
+        """
         work = work_id(self._info, fields)
         if wake.node in self._operations:
             thread = self._operations[wake.node]
@@ -308,10 +343,11 @@ class _Tracker:
         return thread
 
     def _causes_of(self, wake: _Wake, thread: Thread) -> list[Action]:
-        """Return the messages that woke a task, and the row from which it goes on."""
+        """Return the causes of an action: the messages that woke its task, and the action that it continues."""
         causes: list[Action] = []
         cause = self._messages.get(wake.cause)
-        is_background_loop = thread is None and wake.timer != 0  # Such a loop outlives what started it.
+        # A timer loop in the background outlives the message that started it, so that message is no longer a cause.
+        is_background_loop = thread is None and wake.timer != 0
         if cause and not is_background_loop:
             causes += [each for each in cause.round if each.row.dest == wake.node and each.delivered_ns is not None]
         if previous := self._previous_action(wake, thread):
@@ -319,7 +355,11 @@ class _Tracker:
         return causes
 
     def _previous_action(self, wake: _Wake, thread: Thread) -> Action | None:
-        """Return the task's last row for this thread. If the task resumes the thread, return its node's last row."""
+        """Return the earlier action of the same thread that a task continues, or None.
+
+        This is the task's last action since it woke up. If there is none, and a timer or another thread's message woke
+        the task, it is the last thing that the node did or received for this thread.
+        """
         if wake.cause or wake.timer:
             written = self._written.get(wake)
             if written and written.thread == thread:
@@ -359,7 +399,8 @@ class _Tracker:
         for ballot in sorted(_ballots(answer.fields) - asked):
             for source in self._by_ballot[node, ballot].values():
                 answer.sources.append(source)
-                answer.causes += source.round  # With its copies: one to the node itself has no arrow.
+                # Add the whole round, because `source` may be a node's message to itself, which gets no arrow.
+                answer.causes += source.round
 
 
 def _is_without_news(row: EventRow) -> bool:
@@ -389,7 +430,7 @@ def _flattened(value: Any) -> list[Any]:
 
 
 def _ballots(fields: dict[str, Any]) -> set[Ballot]:
-    """Return the pairs of a number and a node in a message, or in its first objects."""
+    """Return the ballots, such as [2, "n1"], in the fields of a message and in the objects one level below."""
     values = list(fields.values())
     for value in fields.values():
         if isinstance(value, dict):
@@ -399,7 +440,11 @@ def _ballots(fields: dict[str, Any]) -> set[Ballot]:
 
 
 def _mark_periodic(messages: list[TracedMessage], election_types: tuple[str, ...]) -> None:
-    """Recognise the heartbeats of systems that do not declare them, and messages that are only sometimes one."""
+    """Set `is_periodic` on the background messages whose type recurs through most of the time span.
+
+    This finds the heartbeats of systems that do not declare them. It also covers a type of message that serves both as
+    a heartbeat and for operations.
+    """
     background = [message for message in messages if message.thread is None]
     rounds: defaultdict[str, set[int]] = defaultdict(set)  # By type. Copies sent within REACTION_NS are one round.
     for message in background:

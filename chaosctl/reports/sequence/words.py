@@ -1,9 +1,11 @@
-"""The words on the arrows and notes of a run on nodes. They are short, because they must fit between two lifelines.
+"""The words on the arrows and notes of a sequence diagram. They are short, to fit between two lifelines.
 
 a message or an event    vote yes, term 2
 an operation             write key 1: 36
 its answer               ok: value 36
 a crash                  crash after sending vote; not on disk: term
+
+A *caption* is the template that a pattern gives for the words of a message or an event, such as "vote {granted}".
 """
 
 import re
@@ -26,7 +28,7 @@ MAX_ITEMS = 4
 MAX_DEPTH = 3
 
 MAX_DEFAULT_FIELDS = 2
-"""Fields that are shown of a message or an event without a caption."""
+"""How many fields we show of a message or an event that has no caption."""
 
 MAX_TRIGGER_NS = 5 * NS_PER_MS
 """An event so close to the start of a fault has triggered it, or is the reaction to it."""
@@ -38,7 +40,7 @@ _PLACEHOLDER = re.compile(r"\{(?P<field>\w+)(?:\.(?P<key>\w+))?\}")
 
 
 def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
-    """Return the caption of a message or event with its fields filled in. Without one, return its name and fields.
+    """Return the caption of a message or event with its fields filled in, or else its name and its first fields.
 
         caption                            fields                         words
         "vote {granted}, term {term}"      granted = true, term = 2       vote yes, term 2
@@ -76,7 +78,7 @@ def _default_words(name: str, fields: Mapping[str, Any]) -> str:
 
 
 def event_words(row: EventRow, info: RunInfo) -> str:
-    """Return the words for an event of a node, or for a change of its variables. Raises BadInput for a damaged one."""
+    """Return the words for an event of a node, or for a change of its variables. Raises BadInput for a damaged row."""
     if change := change_in(row):
         return change_words(change)
     return words_for(row.event, row.fields, info.vocabulary.event_captions.get(row.event))
@@ -143,8 +145,9 @@ def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
     """Return where in its protocol a node was hit, and what it lost: " after sending vote; not on disk: term".
 
-    `events` are those around the start of the fault. Two of them tell of changes that were not yet on disk:
-    "answered_early", until the next sync or start, and "point_reached", if that point triggered the fault.
+    `events` has the events around the start of the fault. Two kinds of event tell what was not yet on disk.
+    "answered_early" says that a node answered before it had synced a change, which holds until its next sync or start.
+    "point_reached" lists the unsynced keys at a point in the code, and counts if that point triggered the fault.
     """
     text = ""
     unsynced: list[str] = []
@@ -157,7 +160,8 @@ def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
             unsynced = []
         elif event.event == "point_reached" and abs(event.time - fault.time) <= MAX_TRIGGER_NS:
             text = f" {_point_words(str(event.fields.get('point')))}"
-            keys = [str(key).partition("/")[2] for key in event.fields.get("unsynced", ())]  # Of "role/key".
+            # Each key is recorded as "role/key", and we drop the role.
+            keys = [str(key).partition("/")[2] for key in event.fields.get("unsynced", ())]
             # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
             unsynced = [key for key in keys if not key.startswith("seen/")] or unsynced
     if not isinstance(fault.fault, Crash):

@@ -84,7 +84,10 @@ def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[Summary
 
 
 def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
-    """Return the remark on harm that no check has failed for, or "" if it may still be forbidden."""
+    """Return the remark on harm that was counted but failed no check, such as "this design allows that".
+
+    Return "" if a threshold or a check on this harm has not passed, because the harm may then be forbidden after all.
+    """
     if any(each.metric == harm.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
     info = run.recording.info
@@ -107,7 +110,10 @@ def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list
 
 
 def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
-    """Return for how long two nodes led. In a pattern with data, its checks of that data tell whether it mattered."""
+    """Return a row that says for how long two nodes claimed to lead, or that they never did.
+
+    A pattern that stores data gets no such row, because the checks of its data tell whether an overlap did any harm.
+    """
     info = run.recording.info
     overlap = overall_value(run, "dual-leader-time")
     if overlap is None:
@@ -139,7 +145,10 @@ def _tally(run: StoredRun) -> str:
 
 
 def downtime_rows(run: StoredRun) -> list[SummaryRow]:
-    """Return the longest outage, and then what it says nothing about. Without clients, a takeover is all there is."""
+    """Return a row for the longest outage, followed by rows for the outages that this number leaves out.
+
+    A run without clients has no outages to measure. Its row gives the time without a leader instead.
+    """
     info = run.recording.info
     if info.setup.is_counterexample:
         return [SummaryRow(DOWNTIME, "not measured", "a counterexample has no true times")]
@@ -152,7 +161,8 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
     takeover = overall_value(run, "takeover-time")
     takeover_s = takeover.value if takeover and takeover.value else 0
     leaderless_s = max((check.leaderless_ns for check in _checks(run)), default=0) / NS_PER_S
-    if leaderless_s > takeover_s:  # The metric covers only some faults of a plan.
+    # `takeover-time` covers only some faults of a plan, so a check may have seen a longer time without a leader.
+    if leaderless_s > takeover_s:
         return [SummaryRow(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
     if takeover and not info.load.is_scripted:
         row = row_of(run, "takeover-time", takeover)
@@ -211,7 +221,11 @@ def _describe(recording: Recording, fault: FaultPeriod) -> str:
 
 
 def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
-    """Return the fault behind the first missed threshold: its own, that of the longest outage, or else any."""
+    """Return the faults that may have made the run miss its first failed threshold.
+
+    If the threshold names a fault, we return that fault. For downtime, lost writes and stale reads, we return the
+    faults behind the longest outage or the harm. For other metrics, any fault of the run may be the cause.
+    """
     faults = Phases.of(run.recording).faults
     missed = next((each for each in thresholds_of(run) if each.result == Verdict.FAIL), None)
     if missed is None:
@@ -224,7 +238,7 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
     if causes := causes_of_metric(run.recording, missed.metric):
         return [fault for cause in causes for fault in cause.faults]
 
-    # No fault is to blame for a limit that the system had missed before them.
+    # No fault is to blame if the system already missed the threshold before the first fault.
     return () if _was_missed_before_faults(run, missed) else faults
 
 

@@ -48,7 +48,8 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         yield from _failures_by_design(run, verdict)
         yield from _broadcast_storm_hint(run)
         yield from _why_final_reads_were_stale(run, verdict)
-        if verdict.verdict != "fail" or not has_timed_logs(run):  # Otherwise `logs.py` quotes better lines.
+        # For a failed run whose log lines have times, `details/logs.py` chooses better lines to quote.
+        if verdict.verdict != "fail" or not has_timed_logs(run):
             yield from _stderr_of_suspects(run, verdict)
 
 
@@ -142,6 +143,7 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
 
 
 def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Yield a hint for each server that was crashed, and that is known not to keep all its data through a crash."""
     recording = run.recording
     crashes = [row for row in recording.faults if row.is_crash_start]
     for name, why in recording.info.service.forgetful_servers.items():

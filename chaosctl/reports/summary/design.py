@@ -1,7 +1,9 @@
 """Explains the numbers that follow from a pattern's design, and that would mislead without a reason.
 
-No node took over from n1. This standby waits for an operator's command "promote".
-"partition" met no open decision: the value was chosen before, and nodes answer with it from memory.
+For example:
+
+    No node took over from n1. This standby waits for an operator's command "promote".
+    "partition" met no open decision: the value was chosen before, and nodes answer with it from memory.
 """
 
 from collections.abc import Iterable, Iterator
@@ -44,7 +46,7 @@ def faults_after_the_decision(recording: Recording) -> Iterator[str]:
 
 
 def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
-    """Return the leader that this fault has crashed or cut off, if no other node led before its end."""
+    """Return the leader that this fault crashed or cut off, if no other node led during the fault. Otherwise ""."""
     terms = [term for term in terms_of(recording) if term.start_ns < fault.end_ns and fault.start_ns <= term.end_ns]
     leaders = {term.node for term in terms}
     if len(leaders) != 1 or not fault.row.fault.silences_node:
@@ -74,6 +76,6 @@ def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> s
 
 
 def _reached_by(node: str, nodes: Iterable[str], fault: FaultPeriod) -> set[str]:
-    """Return those of the nodes with which this one can talk in both directions, including itself."""
+    """Return the members of `nodes` that `node` can talk with in both directions. A node always reaches itself."""
     cuts = [set(cut) for cut in fault.row.cuts]
     return {other for other in nodes if {node, other} not in cuts}

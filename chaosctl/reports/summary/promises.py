@@ -1,10 +1,16 @@
-"""Advises a weaker `promise`, but only one that would really make this run right.
+"""Advises the user to declare a weaker guarantee, if that guarantee would explain all that failed in a run.
 
-A service may guarantee less than chaosctl assumes, and a promise such as "eventual" declares that. But wrong advice
-does harm here: a user who follows it hides a bug. So each kind of promise must pass a test against the recording:
+A service may guarantee less than chaosctl assumes. The user declares this with a *promise* in the experiment file:
 
-- One that changes the checks: this recording, judged with it, shows nothing wrong, and the promise describes the harm.
-- One that removes faults: all damage began after such a fault, and chaosctl has chosen that fault.
+    If reads may be stale for a while, write promise = "eventual" in [expect].
+
+Wrong advice does harm here, because a user who follows it hides a bug. So we first test a promise against the
+recording. There are two kinds of promise, each with its own test:
+
+- Some promises, such as "eventual", change the checks. The recording must pass the changed checks, and must show only
+  the harm that the promise allows.
+- Other promises, such as "no-durability", remove crashes from the faults that chaosctl chooses. All damage must have
+  begun after such a crash.
 """
 
 import json
@@ -30,13 +36,14 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.support.units import END_OF_TIME
 
 PROMISES_OF_CHECKS = ("at-least-once", "stale-leader", "no-failover", "eventual", "cache")
-"""The promises that change the checks, those first that allow the least."""
+"""The promises that change the checks, from the strictest to the most permissive. We advise the first that fits."""
 
 
 def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
-    """Return the sentence that advises a promise for a failed run, or "" if none has passed its test."""
+    """Return the sentence that advises a promise for a failed run, or "" if no promise fits the failure."""
     info = recording.info
-    if verdict.verdict != "fail" or damaged_nodes(recording):  # A weaker promise would hide what the damage has shown.
+    # If a fault has damaged files, we give no advice, because a promise would hide the bug that the damage revealed.
+    if verdict.verdict != "fail" or damaged_nodes(recording):
         return ""
     candidates = [name for name in promises_for(info.workload) if name not in info.contract.promises]
     promise = promise_without_crashes(recording, verdict)
@@ -52,7 +59,9 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
 def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:
     """Return the promise that removes the faults after which all damage began, or "" if there is none."""
     if any(row.fault.file_point for row in recording.faults):
-        return ""  # A crash that must hit one step shows a wrong order of steps, and no design that gives data up.
+        # A failure after a crash at one particular file call shows that the program makes its calls in the wrong order.
+        # It does not show a design that gives up data.
+        return ""
     visibility = visibility_of(recording)
     if not visibility.lost and any(read.missed for read in visibility.reads):
         return ""  # Reads were stale, but no crash has lost anything.
@@ -64,7 +73,10 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
 
 
 def _promise_without_causes(recording: Recording, failed: dict[str, CheckResult]) -> str:
-    """Return the promise that removes the fault behind each failure and each loss, if all are crashes of our choice."""
+    """Return the promise that removes the faults behind all failed checks and lost writes, or "" if none does.
+
+    Each of these faults must be a crash that chaosctl chose, which we recognize by `adaptive`.
+    """
     causes = [_crash_behind(check, recording) for check in failed.values()]
     dated_losses = [loss for loss in losses_of(recording) if not loss.read.invoked.final]
     causes += [last_fault_before(loss.read.ended_ns, recording) for loss in dated_losses]
@@ -73,17 +85,21 @@ def _promise_without_causes(recording: Recording, failed: dict[str, CheckResult]
         if cause is None or not isinstance(cause.row.fault, Crash) or not cause.row.fault.adaptive:
             return ""  # A promise removes only the crashes that chaosctl chooses.
         if action_behind(cause, recording):
-            return ""  # The crash may only have brought out what the action had done.
+            return ""  # The crash may only have brought out the damage of an administrator's action.
         crashes.append(cause.row.fault)
     if all(crash.signal == "TERM" for crash in crashes):
-        return ""  # The data has survived each kill, so the design means to keep it.
+        return ""  # Only clean stops did damage. The data has survived each kill, so the design means to keep it.
     if any(crash.disk != POWER_CUT for crash in crashes):
         return "no-durability"
     return "no-power-safety" if "progress" in failed else "no-fsync"
 
 
 def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:
-    """Return the fault that a check blames. If only the final reads show the damage, any fault may have done it."""
+    """Return the fault behind a failed check, or None if we cannot tell which fault it was.
+
+    Normally, this is the fault that the check blames. If only the final reads show the damage, any fault may have done
+    it. We then return the last fault, but only if all faults were crashes.
+    """
     if check.rank is Rank.PROGRESS:  # No promise allows a node that does not serve.
         return None
     faults = Phases.of(recording).faults
@@ -112,8 +128,8 @@ def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -
     has_missed_threshold = any(each.result == "fail" for each in verdict.thresholds)
     if not failed or not failed.issubset(removed_checks) or has_missed_threshold:
         return False
-    has_other_doubts = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
-    if has_other_doubts or not _describes_all_harm(promise, recording):
+    has_undecided_checks = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
+    if has_undecided_checks or not _describes_all_harm(promise, recording):
         return False
     contract = replace(info.contract, promises=promises)
     weaker = replace_recording(recording, info=replace(info, contract=contract))
@@ -121,7 +137,10 @@ def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -
 
 
 def _describes_all_harm(promise: str, recording: Recording) -> bool:
-    """Return whether the run shows only what the promise allows. One that removes a check would pass any other test."""
+    """Return whether the run shows only the harm that the promise allows.
+
+    Judging the run again is not enough. A promise that simply removes the failed check would always pass that test.
+    """
     if promise == "cache":  # Keys that vanish in a crash do not show that they may vanish at any time.
         return _is_lost_before_crashes(recording)
     if _has_lost_writes(visibility_of(recording)):
@@ -130,7 +149,9 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
         phase_at = Phases.of(recording).phase_at
         successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
         return all(phase_at(term.start_ns) != FAULTS for term in successors)
-    if promise == "stale-leader":  # A leader that still reaches a majority could know better.
+    # This promise excuses only an isolated leader. An old leader that still reaches a majority could have learned that
+    # it was replaced.
+    if promise == "stale-leader":
         side_at = Phases.of(recording).side_at
         shortest_ns = recording.info.timing.recovery_timeout_ns / 2
         lasting = [each for each in overlaps_of(recording) if each.end_ns - each.start_ns >= shortest_ns]
@@ -150,7 +171,10 @@ def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
 
 
 def _has_lost_writes(visibility: Visibility) -> bool:
-    """Return whether a write is lost, including one that a node had shown and lost before it was overwritten."""
+    """Return whether any write is lost, even if a later write has hidden the loss.
+
+    We see such a hidden loss if the same node both returned the write, and missed it after it had vanished.
+    """
     if visibility.lost or visibility.is_guess:
         return bool(visibility.lost)
     shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}

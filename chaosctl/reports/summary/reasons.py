@@ -1,7 +1,7 @@
-"""The sentences of a summary, in three lists. None of them is printable yet.
+"""The sentences of a summary, in three lists. The caller must still pass them through `printable`.
 
 - *Reasons* explain a verdict other than an expected pass, and an outage that follows from the design.
-- *Doubts* name what can make the result untrue, such as a busy machine. The first screen has them too.
+- *Doubts* name what can make the result untrue, such as a busy machine. Like reasons, they are on the first screen.
 - *Remarks* are only for the full report.
 """
 
@@ -31,7 +31,7 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.support.text import plural
 
 MAX_REASONS = 3
-"""Reasons for an unknown verdict that a report shows; all are in verdict.json."""
+"""How many reasons for an unknown verdict a report shows. verdict.json has them all."""
 
 
 def reasons_of(run: StoredRun) -> Iterator[str]:
@@ -45,7 +45,8 @@ def reasons_of(run: StoredRun) -> Iterator[str]:
         return
 
     failed = failed_checks(run)
-    if not run.recording.is_interrupted:  # They might still have failed.
+    # In an interrupted run, the checks that are expected to fail might still have failed later.
+    if not run.recording.is_interrupted:
         yield from _missing_failures(verdict, [name for name in run.experiment.expect.violates if name not in failed])
     if verdict.verdict == "fail":
         yield from _why_failed(run, verdict, list(failed))
@@ -56,13 +57,14 @@ def reasons_of(run: StoredRun) -> Iterator[str]:
 
 
 def doubts_of(run: StoredRun) -> Iterator[str]:
-    """Yield what may have decided the verdict or a number, other than the system. The reasons are not repeated."""
+    """Yield the circumstances that may have distorted the verdict or a number, unless `reasons_of` names them."""
     recording, info, verdict = run.recording, run.recording.info, run.verdict
     if verdict is None:
         return
     if verdict.disturbance and not (verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons):
         yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
-    if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:  # It may have been temporary.
+    # Mention an overloaded node even though it did not decide the verdict, as with a temporary overload.
+    if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:
         yield describe_overloads(recording)
     reasons_name_timeouts = verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice
     if not reasons_name_timeouts:
@@ -83,7 +85,8 @@ def remarks_of(run: StoredRun) -> Iterator[str]:
     yield refusals_note(run.recording)
     if run.verdict and run.verdict.verdict == "pass" and "leader-steps-down" in run.verdict.checks:
         is_limited = any(threshold.metric == "dual-leader-time" for threshold in run.verdict.thresholds)
-        if overlaps_of(run.recording) and not is_limited:  # Only its owner knows whether that does harm.
+        # This is only a remark, because only the user knows whether two leaders do harm in this system.
+        if overlaps_of(run.recording) and not is_limited:
             yield "Two nodes claimed to lead for a while. To forbid that, set a threshold on dual-leader-time."
 
 
@@ -92,8 +95,8 @@ def is_fixed(run: StoredRun) -> bool:
     verdict = run.verdict
     if verdict is None or verdict.expected != "fail" or verdict.as_expected or verdict.verdict == "unknown":
         return False
-    has_doubts = bool(verdict.reasons) or any(check.result != "pass" for check in verdict.checks.values())
-    return bool(verdict.checks) and not has_doubts
+    has_open_problems = bool(verdict.reasons) or any(check.result != "pass" for check in verdict.checks.values())
+    return bool(verdict.checks) and not has_open_problems
 
 
 def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterator[str]:
@@ -153,7 +156,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
 
 
 def _blames_another_fault(check: CheckResult, recording: Recording) -> bool:
-    """Return whether a check is about other harm than the lost writes."""
+    """Return whether a check blames a fault that cannot have caused the first loss of writes."""
     blamed = blamed_fault(check, recording)
     losses = main_losses(recording)
     return bool(blamed and losses) and blamed not in losses[0].candidates

@@ -1,4 +1,4 @@
-"""The rows of numbers that follow the two answers of a summary.
+"""The rows of numbers that follow consistency and downtime in a summary.
 
     ✓ availability   71 % during faults, within 0.5 s (threshold: at least 60 %)
     ✗ takeover-time  0.103 s (threshold: at most 0.1 s)
@@ -7,6 +7,7 @@
 A row has one value, and at most one remark. A threshold is the remark on the value that it limits.
 
 After the availability comes a row for each threshold, for the price of a pattern, and for each metric in `highlight`.
+The *price* is the one or two metrics that show what a pattern's design costs, such as the time of a takeover.
 The last rows show what availability and downtime would hide: slow answers, the busiest node, and the load.
 """
 
@@ -39,14 +40,17 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.support.text import printable
 
 MAX_REGIONS = 6
-"""Regions that the opening has room for. The table of metrics has them all."""
+"""How many regions get a row in the summary. The table of metrics has them all."""
 
 
 LATENCY_RISE = 2
 """Latency rose if it is this many times as high during faults as without them."""
 
 MIN_SERVED_SHARE = 0.5
-"""If no more operations were served, even their median latency is that of failures, and the screen leaves it out."""
+"""A rise of latency gets a row only if availability during faults is above this share.
+
+Otherwise even the median would be the latency of an operation that was not served.
+"""
 
 
 class SummaryRow(NamedTuple):
@@ -89,7 +93,11 @@ def threshold_on(run: StoredRun, metric: str) -> ThresholdResult | None:
 
 
 def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult, note: str = "") -> SummaryRow:
-    """Return the row of a value. Its remark is its threshold, else what limits its meaning, and else `note`."""
+    """Return the row of a measured value or of a threshold.
+
+    A row has room for one remark. For a threshold, the remark gives its limits. Otherwise it warns that the value is
+    disturbed or imprecise. `note` is used only if there is no such warning.
+    """
     number = number_text(run, name, measured) or "not measured"
     words = run.recording.info.contract.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
@@ -131,7 +139,7 @@ def _scope(run: StoredRun, measured: MeasuredValue | ThresholdResult) -> str:
 
 
 def _availability(run: StoredRun) -> Iterator[SummaryRow]:
-    """Yield the share during faults, those of sides and regions, and each other share that has a threshold."""
+    """Yield the rows of availability: during faults, by side, by region, and wherever else a threshold limits it."""
     main = overall_value(run, "availability", "faults") or overall_value(run, "availability")
     shares = [main, *_unequal_sides(run), *_shares_of_regions(run)] if main else []
 
@@ -172,11 +180,12 @@ def _shares_of_regions(run: StoredRun) -> Iterator[MeasuredValue]:
 
 
 def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -> str:
-    """Return the median latency that goes with a region's availability, because regions differ most in that."""
+    """Return the median latency of a region, as the remark on its availability. Regions differ most in latency."""
     if not share.region:
         return ""
     median_in = partial(overall_value, run, "latency-p50", region=share.region)
-    # If nothing was served, the only answers are those that waited for the end of the fault.
+    # If the region's availability is 0, we give its latency without faults. Its only answers during the fault would be
+    # those that waited for the fault to end.
     if share.value and (median := median_in(share.phase)):
         return f"p50 {format_measured(median, 'ms')}"
     if usual := median_in("before") or median_in("after"):
@@ -197,7 +206,11 @@ def _highlights(run: StoredRun) -> Iterator[SummaryRow]:
 
 
 def _unchanged_by_faults(run: StoredRun, name: str, overall: MeasuredValue) -> Iterator[SummaryRow]:
-    """Yield a row if a price is the usual one. XA blocks only if the crash falls into a window of milliseconds."""
+    """Yield a row if a time that is the pattern's price was hardly longer than before the faults.
+
+    A reader would otherwise take the low number for the cost of the fault. For example, XA blocks only if the crash
+    falls into a window of milliseconds, which a run may well miss.
+    """
     is_price = name in run.recording.info.contract.price
     if not is_price or unit_of(run, name) != "s" or not overall_value(run, name, "faults"):
         return
@@ -224,7 +237,7 @@ def _risen_latency(run: StoredRun) -> Iterator[SummaryRow]:
         return
     names = ["latency-p50", "latency-p95", "latency-p99"]
     downtime = overall_value(run, "downtime")
-    if downtime and downtime.value:  # The outage already explains a rise of the higher ones.
+    if downtime and downtime.value:  # The outage already explains a rise of the higher percentiles.
         names = ["latency-p50"]
     for name in names:
         calm = _exact_latency(run, name, "before") or _exact_latency(run, name, "after")
@@ -256,7 +269,7 @@ def _busiest_node(run: StoredRun) -> Iterator[SummaryRow]:
 
 
 def _load(run: StoredRun) -> Iterator[SummaryRow]:
-    """Yield what the numbers depend on besides the system, unless the file makes it plain."""
+    """Yield rows for the properties of the load that shape the numbers, such as a default rate or pinned clients."""
     info = run.recording.info
     availability = overall_value(run, "availability")
     if availability is None:

@@ -1,4 +1,10 @@
-"""What the stops of real programs have shown: the cost of a deployment, and what a power cut did to their files."""
+"""Sentences and rows about what happened when chaosctl stopped real programs.
+
+A *clean stop* sends SIGTERM, as a deployment of a new version does. We tell what such stops cost the clients, and which
+programs ignored the signal. For a power cut, we tell which files it emptied or cut short.
+
+A *step* is a group of faults after which the run waits for the system to recover.
+"""
 
 from collections.abc import Iterator
 
@@ -61,7 +67,7 @@ def ignored_signals(recording: Recording) -> Iterator[str]:
 
 
 def repeated_steps(recording: Recording) -> Iterator[str]:
-    """Yield a sentence for each step in which the system stood still at the first try."""
+    """Yield a sentence for each step that was repeated, because the system stood still at the first try."""
     for step in events_of(recording, StepRepeated):
         yield (
             f"The system did not go on in {step.faults[0]}. It may still have been recovering from the step before, so"

@@ -50,7 +50,10 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.support.text import abbreviate, printable
 
 NO_CHECK_FAILED = "no check failed"
-"""What a report shows for a demonstration whose bug is gone. Its verdict may be "fail", if a threshold demands harm."""
+"""What a report shows in place of the verdict if the file expects a check to fail, but all checks passed.
+
+The verdict itself may still be "fail", because such a file may have a threshold that demands harm.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,15 +76,17 @@ class Summary:
     metrics: list[SummaryRow]
 
     reasons: list[str]
-    """This and the next two are explained in `reasons.py`."""
+    """Sentences that explain the verdict."""
     doubts: list[str]
+    """Sentences about what may make the result untrue, such as a busy machine."""
     remarks: list[str]
+    """Sentences that change no answer, and that only the full report shows."""
     limits: list[str]
     """What the run has not tried, not checked or not seen, and why."""
     brief_limits: list[str]
-    """The same without the reasons. Empty after a failure, which none of it could undo."""
+    """A short form of `limits` for the first screen. It is empty after a failure, which no limit could undo."""
     reproduce_command: str
-    """Runs the steps up to the one that caused the failure, if `explore` has saved them."""
+    """The command that runs the steps of the plan up to the failure, or "" if `explore` has not saved them."""
 
     @property
     def rows(self) -> list[SummaryRow]:
@@ -99,13 +104,13 @@ class Summary:
 
     @property
     def fault(self) -> SummaryRow | None:
-        """Only a failure has this answer."""
+        """The faults behind a failure, or None if the run did not fail."""
         rows = [row for row in self.answer_rows if row.name == FAULT]
         return _joined(rows, "; ") if rows else None
 
     @property
     def answers(self) -> str:
-        """The two answers, for a list with one line for each run."""
+        """Consistency and downtime in one line, for a list of several runs."""
         disturbed = " (disturbed)" if self.run.verdict and self.run.verdict.disturbance else ""
         return f"{self.consistency.value}; downtime {self.downtime.value}{disturbed}"
 
@@ -122,14 +127,17 @@ class Summary:
         return "NO VERDICT" if self.verdict == "broken" else printable(self.verdict.upper())
 
     def next_command(self, *report_options: str) -> str:
-        """Return the command that shows more. If a busy machine left the verdict unknown, it runs more slowly."""
+        """Return the command to suggest next, which is normally `chaosctl report`.
+
+        If a busy machine left the verdict unknown, we suggest running the experiment again with `--slowdown`.
+        """
         run = self.run
         is_undecided = run.verdict is not None and run.verdict.verdict == "unknown" and run.verdict.disturbance
         if is_undecided and run.recording.complete and (factor := slowdown_advised(run.recording)):
             return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
         return " ".join(["chaosctl report", *report_options, run_argument(run)])
 
-    # What happened. That may need the logs, so it is read only for the formats that show it.
+    # The properties below tell what happened. They may have to read the logs, so they are computed only on demand.
 
     @cached_property
     def facts(self) -> list[Fact]:
@@ -165,7 +173,9 @@ def summary_of(run: StoredRun) -> Summary:
 
 def _summarize(run: StoredRun) -> Summary:
     verdict, recording = run.verdict, run.recording
-    is_counterexample = recording.info.setup.is_counterexample  # It has neither the faults of its file nor true times.
+    # A counterexample of `verify` has neither the faults of its file nor true times, so it gets no description and no
+    # metrics.
+    is_counterexample = recording.info.setup.is_counterexample
     word = _verdict_word(run)
     answer_rows = [*harm_rows(run), *downtime_rows(run)]
     if word == "fail" and not any(row.name == FAULT for row in answer_rows):
@@ -231,7 +241,7 @@ def _tested_text(run: StoredRun) -> str:
     version = versions.get("system", "") if isinstance(versions, dict) else ""
     subject = f"{info.subject} {version}".rstrip()
     system = system_text(subject, run.experiment.system.broken, info.shown_options, len(info.nodes))
-    if info.setup.is_counterexample:  # Its seed would not repeat it.
+    if info.setup.is_counterexample:  # We name no seed, because a seed does not repeat a counterexample.
         return printable(f"{system}, counterexample of chaosctl verify")
     return printable(join_nonempty(", ", system, _runtime_text(run), f"seed {run.metadata.get('seed', '?')}"))
 

@@ -108,7 +108,10 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
 def _fault_timeline_parts(
     run: StoredRun, fault_timeline: FaultTimeline, width: int, *, show_all: bool
 ) -> list[RenderableType]:
-    """Lay out a row for each fault, and the details of the one that matters, unless all facts follow anyway."""
+    """Lay out a row for each fault, and then the details of the faults that matter most.
+
+    With `show_all`, the details are left out, because the list of all facts follows.
+    """
     parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording))]
     if show_all:
         return parts
@@ -202,7 +205,7 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
     values_width = 0
     for column, phase in enumerate(phases, 1):
         cells = [phase, *(row[column] for row in rows)]
-        values_width += max(map(len, cells)) + 1  # And the gap.
+        values_width += max(map(len, cells)) + 1  # One more for the gap between columns.
     name_width = max(MIN_METRIC_NAME_WIDTH, width - values_width - 1)
 
     table = grid(Column(overflow="fold", ratio=1), *(Column(justify="right", overflow="fold") for _ in phases), gap=1)
@@ -220,14 +223,14 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
 
 
 def _log_section(run: StoredRun) -> RenderableType:
-    """Return what the services have printed, among the faults, without what they print all the time."""
+    """Return the log lines of the services, with rows for the faults in between. Routine lines are left out."""
     rows, left_out = merged_logs(run, MAX_LOG_LINES, with_routine=False)
     if not rows:
         return Group()
     node_width = max(len(row.node) for row in rows)
     lines = []
     for row in rows:
-        node = row.node or "--"  # The row of a fault or a violation has none.
+        node = row.node or "--"  # The row of a fault or a violation has no node.
         style = "" if row.node else "bold"
         lines.append(unwrapped_line(f"{row.time:>10}  {node:<{node_width}}  {row.text}", style))
     if left_out:

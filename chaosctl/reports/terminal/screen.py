@@ -1,6 +1,7 @@
 """What `chaosctl run` prints: the first screen of one run, or one line for each of several.
 
-The screen always has the shape that `summary.py` draws. Only what happened is shortened, to the rows that are left.
+The *first screen* is a report that should fit a terminal without scrolling. The docstring of `summary/summary.py` shows
+its sections. To make it fit, we shorten only the section that tells what happened.
 """
 
 from dataclasses import replace
@@ -26,14 +27,18 @@ MIN_TIMELINE_ROWS = 3
 MAX_PROBLEMS = 3
 
 MIN_OUTLINE_ROWS = 8
-"""Fewer steps of a protocol do not explain a failure."""
+"""The outline of a failure may always take this many rows, because fewer steps would not explain the failure."""
 
 MIN_DIAGRAM_ROWS = 13
-"""A shorter diagram of a failure has more gaps than arrows, so the screen grows instead."""
+"""The diagram of a failure may always take this many rows. A shorter diagram would have more gaps than arrows."""
 
 
 def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
-    """Print the first screen. If a default plan or a broken variant has passed, it suggests the `longer_command`."""
+    """Print the first screen.
+
+    `longer_command` is a command that tries more faults. We suggest it after a pass that may have missed a bug: the
+    pass of a broken variant, or of the default plan of faults.
+    """
     summary = summary_of(run)
     symbols = symbols_for(console.encoding)
     width = min(console.width, parts.MAX_TEXT_WIDTH)
@@ -81,7 +86,8 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     if summary.verdict == "fail" and (diagram := summary.diagram):
         last = diagram.steps[-1]
         if isinstance(last, Note) and last.kind == "violation":
-            steps = replace(diagram, steps=diagram.steps[:-1])  # The last one would repeat the reason.
+            # Drop the note of the violation, because the screen already gives the reason for the verdict.
+            steps = replace(diagram, steps=diagram.steps[:-1])
             return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
 
     if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:

@@ -61,7 +61,7 @@ class TimeAxis(msgspec.Struct, frozen=True):
 def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[TimelineRow]:
     """Return rows that fit in `width` characters, including the label and two spaces after it.
 
-    A run with only a few operations has none. Its facts say all that they would show.
+    A run with only a few operations gets no rows, because the report's list of facts already tells all that happened.
     """
     if run.recording.info.setup.is_counterexample or len(workload_calls(run.recording)) < MIN_CHART_OPERATIONS:
         return []
@@ -102,7 +102,10 @@ def _side_availability(run: StoredRun, phases: Phases, side: str, axis: TimeAxis
 
 
 def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str, list[FaultPeriod]]]:
-    """Group fault occurrences by kind, with a label such as "split (partition)". Several names leave only the kind."""
+    """Yield a label and the occurrences for each kind of fault.
+
+    The label has the fault's name and kind, as in "split (partition)". If the names differ, it has only the kind.
+    """
     for kind in dict.fromkeys(fault.row.kind for fault in occurrences):
         group = [fault for fault in occurrences if fault.row.kind == kind]
         has_one_name = len({fault.row.name for fault in group}) == 1

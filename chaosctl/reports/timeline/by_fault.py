@@ -2,6 +2,9 @@
 
     5  isolate-n1   9.1 s   a partition isolates n1   101 ok, 14 failed   recovered within 0.3 s
 
+A *step* is a group of faults after which the run waits for a recovery. A *timed* fault follows the schedule in the
+experiment file instead, and the run does not wait.
+
 A default plan has 20 faults, and so about a hundred facts (facts.py), in which a reader cannot find the one fault that
 matters. An entry sums up its fault, and keeps the facts and the evidence of that time as details.
 All text is printable, but not yet escaped for HTML or Markdown.
@@ -25,7 +28,7 @@ from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.details.aftermath import blamed_faults
-from chaosctl.reports.details.evidence import MAX_FINDINGS
+from chaosctl.reports.details.evidence import MAX_FACTS
 from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.facts import facts_of, roles_at
@@ -45,13 +48,13 @@ from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
 MAX_ENTRIES = 100
-"""A fault may recur thousands of times. Beyond these, only a blamed one is kept."""
+"""How many entries we keep, since a fault may recur thousands of times. Blamed faults are kept beyond this limit."""
 
 MIN_FOLDED = 6
-"""Fewer entries take too little room to be worth a click."""
+"""A page collapses its first entries only if there are this many. Fewer take too little room to be worth a click."""
 
 MAX_DETAILS = 40
-"""Facts of one entry."""
+"""How many facts one entry lists."""
 
 
 class Detail(NamedTuple):
@@ -65,7 +68,7 @@ class Detail(NamedTuple):
 
 @dataclass(eq=False)
 class FaultSummary:
-    """One fault or a pair, and all that happened until the next."""
+    """An entry of the timeline: one fault or the faults of one step, and all that happened until the next entry."""
 
     number: int
     """Counts from 1."""
@@ -74,11 +77,11 @@ class FaultSummary:
     action: str
     """What chaosctl did, as a clause."""
     calls: Sequence[Call]
-    """Those that `row` counts."""
+    """The operations whose results `row` counts."""
     is_blamed: bool
     has_failed_to_recover: bool
     lost_count: int = 0
-    """The writes that were acknowledged in this time, and lost then or later."""
+    """How many of the writes that were acknowledged during this entry were lost, then or later."""
     details: list[Detail] = field(default_factory=list)
 
     @property
@@ -111,17 +114,21 @@ class FaultSummary:
 
 
 class FaultTimeline(NamedTuple):
-    """The entries of a run, and the details that belong to none."""
+    """The entries of a run, and the details from before the first entry and after the last."""
 
     before: list[Detail]
     shown: list[FaultSummary]
     left_out: int
     after: list[Detail]
-    """From the time after `duration`, when chaosctl reads what the system has kept."""
+    """The details from the time after `duration`, when chaosctl reads what the system has kept."""
 
     @property
     def opened(self) -> list[FaultSummary]:
-        """Those whose details a report shows at once: the blamed one, the first that lost writes, or the only one."""
+        """The entries whose details a report shows without a click.
+
+        These are the entries that are blamed for a failure, and the first entry with lost writes. If the timeline has
+        only one entry, that entry is always open.
+        """
         if len(self.shown) == 1:
             return list(self.shown)
         first_loss = next((entry for entry in self.shown if entry.lost_count), None)
@@ -163,7 +170,7 @@ class FaultTimeline(NamedTuple):
 
 
 def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
-    """Return the timeline of a stepwise run or of a service. None for any other run, and for one without faults."""
+    """Return the timeline of a run of real programs. Return None for a pattern, and for a run without faults."""
     recording, info = run.recording, run.recording.info
     phases = Phases.of(recording)
     if not phases.faults or not info.has_real_programs:
@@ -181,7 +188,8 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
             entry.row = entry.row._replace(recovery="not tried: no effect")
         entries.append(entry)
 
-    # Bisecting these times gives the number of an entry: 0 before the first fault, and one too many after the run.
+    # `bisect_right(starts_ns, time)` gives the number of the entry to which a time belongs. It gives 0 before the first
+    # fault, and `len(starts_ns)` after the end of the run.
     starts_ns = [group.faults[0].start_ns for group in groups]
     end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
     starts_ns.append(end_ns + 1)
@@ -202,7 +210,10 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
 
 
 class _Group(NamedTuple):
-    """The faults of an entry, and until when its operations count. It has a `step` only if that has ended."""
+    """The faults of an entry, and the time until which operations count for that entry.
+
+    `step` is None for a timed fault, and for a fault whose step was interrupted.
+    """
 
     faults: Sequence[FaultPeriod]
     until_ns: int
@@ -210,13 +221,13 @@ class _Group(NamedTuple):
 
 
 def _groups(recording: Recording) -> list[_Group]:
-    """Return the steps, and then each other fault: a timed one, or that of a step which was interrupted."""
+    """Return a group for each finished step, and then a group for each fault that belongs to no finished step."""
     phases = Phases.of(recording)
     groups = [_Group(step.faults, step.end.time, step) for step in recorded_steps(recording)]
     starts_ns = [fault.start_ns for fault in phases.faults]
     count_in_steps = sum(len(group.faults) for group in groups)
     for fault in phases.faults[count_in_steps:]:
-        # Its operations count until the first fault that starts once it is over.
+        # Operations count for this fault until the next fault that does not overlap it.
         following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
         until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
         groups.append(_Group([fault], until_ns))
@@ -252,7 +263,10 @@ def _facts_by_entry(run: StoredRun, starts_ns: Sequence[int]) -> defaultdict[int
 
 
 def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
-    """Return the row of a fault after which nobody waited for a recovery. So it claims none, and says what was seen."""
+    """Return the row of a fault after which the run did not wait for a recovery.
+
+    We cannot claim that the system recovered, so the last column says how many of the later operations were served.
+    """
     later = calls_between(recording, fault.end_ns, until_ns)
     served = f"{sum(call.is_in_time for call in later)} of {len(later)} served" if later else ""
     afterwards = "not recovered" if gave_up else served
@@ -287,13 +301,16 @@ def _lost_detail(times_ns: Sequence[int]) -> Detail:
 
 
 def _evidence(run: StoredRun) -> Iterator[Detail]:
-    """Yield each failure where its evidence ends, and the operations that led to the first one."""
+    """Yield a detail for each failed check, at the time of its last evidence.
+
+    For the first failed check, also yield the operations that led to the failure.
+    """
     for position, (name, check) in enumerate(failed_checks(run).items()):
         timed = sorted((each for each in check.evidence if each.time_ns is not None), key=attrgetter("time_ns"))
         if position == 0:
-            cited = [finding for finding in timed[:-1] if finding.operations]
-            for finding in cited[-MAX_FINDINGS:]:
-                yield Detail(finding.time_ns or 0, printable(finding.untimed_text or finding.text))
+            cited = [piece for piece in timed[:-1] if piece.operations]
+            for piece in cited[-MAX_FACTS:]:
+                yield Detail(piece.time_ns or 0, printable(piece.untimed_text or piece.text))
 
         time_ns = None
         if timed:

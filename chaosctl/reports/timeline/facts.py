@@ -40,13 +40,16 @@ from chaosctl.support.text import plural, printable
 from chaosctl.support.units import NS_PER_S
 
 MAX_FACTS = 20
-"""Lines in a report without `--all`."""
+"""How many facts a report lists without `--all`."""
 
 LEFT_OUT = "..."
 """Stands in place of a time in the row that counts the facts which are left out."""
 
 MIN_OVERLAP_S = 0.05
-"""If two nodes of a pattern lead for a shorter time, the news of the election was only on its way."""
+"""The shortest overlap of two leaders that we report for a pattern.
+
+A shorter overlap only means that the news of the election was still on its way to the old leader.
+"""
 
 
 class Fact(NamedTuple):
@@ -57,11 +60,11 @@ class Fact(NamedTuple):
     nodes: tuple[str, ...] = ()
     kind: NoteKind = "event"
     is_detail: bool = False
-    """Whether a first screen leaves it out before other facts. Outages are details, because its answers have them."""
+    """Whether the first screen may drop this fact. An outage is a detail, because the row "downtime" tells of it."""
     event: str = ""
-    """The name of the event that it reports, which a key step may tell instead."""
+    """The name of the event that this fact reports. An outline drops the fact if a key step tells of that event."""
     is_summed_up: bool = False
-    """Whether the counts of a `FaultSummary` tell the same, and more clearly."""
+    """Whether the timeline in by_fault.py drops this fact, because its counts of operations tell the same."""
 
 
 def facts_of(run: StoredRun) -> list[Fact]:
@@ -111,7 +114,8 @@ def _faults(recording: Recording) -> Iterator[Fact]:
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if row.fault.message_limit()})
 
-    active = Counter[tuple[str, str]]()  # How many faults keep a node down or paused, by that state and the node.
+    # For each pair of a state and a node, such as ("down", "n1"): how many faults now keep the node in that state.
+    active = Counter[tuple[str, str]]()
     for row in recording.faults:
         if row.phase == "applied":
             active.update((row.fault.stops_node_as, node) for node in row.targets)
@@ -157,9 +161,10 @@ def _overloads(recording: Recording) -> Iterator[Fact]:
 
 
 def roles_at(recording: Recording, time_ns: int) -> dict[str, str]:
-    """Return what tells nodes apart: "leader", or else the roles that not all have and that no name tells.
+    """Return the words that describe each node at this time, such as "leader in eu".
 
-    The region follows, as in "leader in eu".
+    The leader is called "leader". Any other node gets its roles, except roles that all nodes have, and a role with
+    which its name begins. The region follows if the node has one.
     """
     info = recording.info
     special = {role: nodes for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)}
@@ -183,16 +188,18 @@ def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int
     if not message_ids:
         return {}
 
-    # The row that names a fault is that of the arrival, which a delay has moved.
+    # The log names a fault in the row of a message's arrival, which the fault may have delayed. So we read the log
+    # again, to find when each message was sent.
     wanted = set(message_ids.values())
     sent_ns = {row.id: row.time for row in recording.messages() if row.id in wanted and row.status == "sent"}
     return {occurrence: sent_ns[number] for occurrence, number in message_ids.items() if number in sent_ns}
 
 
 def _describe_end(start: FaultRow, active: Counter[tuple[str, str]], *, is_ours: bool, is_complete: bool) -> str:
-    """Describe the end of a fault, which `is_ours` if the file did not schedule it.
+    """Return the words for the end of a fault, such as "n2 restarts".
 
-    A node stays down or paused while another `active` fault holds it.
+    `is_ours` means that chaosctl ended the fault because the run was over, and not because the file said so. We do not
+    say that a node restarts or resumes while another `active` fault still keeps it down or paused.
     """
     why = " (duration is over)" if is_complete else ""  # An interrupt ends the faults too.
     fault = start.fault
@@ -201,8 +208,8 @@ def _describe_end(start: FaultRow, active: Counter[tuple[str, str]], *, is_ours:
         verb = "restart" if fault.stops_node_as == "down" else "resume"
         if is_ours:
             return f"chaosctl {verb}s {name_nodes(freed)}{why}"
-        ending = "s" if len(freed) == 1 else ""
-        return f"{name_nodes(freed)} {verb}{ending}"
+        verb_suffix = "s" if len(freed) == 1 else ""
+        return f"{name_nodes(freed)} {verb}{verb_suffix}"
     subject = fault.noun_phrase(start.name)
     return f"chaosctl {fault.end_verb} {subject}{why}" if is_ours else f"{subject} {fault.end_verb}"
 
@@ -234,7 +241,8 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
     for term in terms_of(recording):
         leader = name_nodes([term.node], {term.node: recording.info.region_of(term.node)})
         text = f"{leader} leads (term {term.term})" if term.term else f"{leader} leads"
-        # A first screen needs only the first leader after a fault, and not even that if an overlap tells of it.
+        # Every new leader is a detail, except the first leader after a fault. That leader is a detail too if a fact
+        # about overlapping leaders begins at the same time, and so already tells of it.
         is_detail = term != takeover or any(overlap.time_ns == term.start_ns for overlap in overlaps)
         yield Fact(term.start_ns, text, (term.node,), "leads", is_detail)
         silent_ns = known_until_ns(recording, term)
@@ -256,13 +264,16 @@ def _overlapping_leaders(recording: Recording) -> Iterator[Fact]:
         others = name_nodes(successors)
         if is_polled:
             yield Fact(start_ns, f"{old_leader} goes on claiming to lead beside {others} for {length}")
-        else:  # A node of a pattern also counts while it is paused, when it claims nothing.
+        else:  # We say "believe", because a paused node of a pattern claims nothing, but still counts as a leader.
             leaders = f"{old_leader} and {others} both" if len(successors) == 1 else "several nodes"
             yield Fact(start_ns, f"{leaders} believe that they lead, for {length}")
 
 
 def facts_about_clients(recording: Recording) -> Iterator[Fact]:
-    """Yield each outage with the answer that ends it, and each degraded period. Not yet printable."""
+    """Yield the start and the end of each outage, and each period in which only some operations were served.
+
+    The caller must still pass the texts through `printable`.
+    """
     periods = degraded_periods(recording)
     for period in periods:
         text = f"{share_text(recording, period)} are served until {time_text(period.end_ns)}"
@@ -274,7 +285,9 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
         yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_detail=True)
         _, latest_end_ns = outage.at_most
         is_over = outage.end_ns == latest_end_ns and not outage.is_open
-        if homes:  # After a partition, the first answer may go to a client from the other side.
+        # If the outage hit only some clients, one of those clients must have got the answer that ends it. After a
+        # partition, the first answer may go to a client from the other side.
+        if homes:
             is_over &= any((home, outage.end_ns) in answers for home in homes)
         if is_over and all(period.start_ns != outage.end_ns for period in periods):
             yield Fact(outage.end_ns, f"{clients} are served again", is_detail=True, is_summed_up=True)
@@ -284,7 +297,7 @@ def _network_loss(run: StoredRun) -> Iterator[Fact]:
     """Yield the loss that the table `[network]` of the experiment causes, without any fault."""
     if not run.recording.info.setup.is_lossy:
         return
-    if run.metadata.get("mechanism") == "packets":  # No file has the single packets.
+    if run.metadata.get("mechanism") == "packets":  # Packets are not recorded, so we cannot count the losses.
         yield Fact(0, "[network] loses packets at random throughout the run")
     losses_ns = [row.time for row in run.recording.messages() if row.why == "loss" and not row.faults]
     if losses_ns:

@@ -1,9 +1,11 @@
-"""The *milestones* of a run: the moments that its protocol is about. The timeline and the diagram begin with these.
+"""The *milestones* of a run: the key moments of its protocol, with which the timeline and the diagram begin.
 
     0.040 s  ballot 1.n3 chooses value 3 (accepted by n3, n4, n5)
     0.050 s  n1 learns value 3 (first of 5 times)
 
-An event says that it is one (`Event.is_milestone`). Only the choice of a value in Paxos is the event of no single node.
+Most milestones are a single event of one node, like the second line. A pattern marks such types of event with
+`Event.is_milestone`. The first line is the exception: Paxos chooses a value at the moment when a quorum has accepted
+it. No node sees that moment, so this module derives it from the events of all acceptors in the quorum.
 """
 
 from collections.abc import Iterator
@@ -16,18 +18,17 @@ from chaosctl.analysis.history.events import node_events
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
-from chaosctl.reports.wording.formatting import join_nonempty
 
 
 class Milestone(NamedTuple):
-    """The first milestone of its kind, and the IDs of the events that make it."""
+    """A key moment of a run, with the IDs of the events behind it and the nodes that recorded those events."""
 
     time_ns: int
     text: str
     events: tuple[str, ...]
     nodes: tuple[str, ...]
     name: str = ""
-    """That of its event, if it is a single one."""
+    """The name of the event. It is empty for the choice of a value in Paxos, which is derived from a quorum."""
 
 
 @cached_per_recording
@@ -37,22 +38,34 @@ def milestones_of(recording: Recording) -> list[Milestone]:
 
 
 def _choices(recording: Recording) -> Iterator[Milestone]:
-    with suppress(MalformedEventError):  # The checks report it.
+    """Yield the moment at which single-decree Paxos first chose each value. Only a bug chooses a second value."""
+    with suppress(MalformedEventError):  # The checks already report a malformed event.
         for quorum in first_choices(recording):
-            last = quorum[-1]
-            choice = words_for("", {"value": last.value}, "chooses value {value}")
-            acceptors = ", ".join(sorted(event.node for event in quorum))
-            text = f"ballot {'.'.join(map(str, last.ballot))} {choice} (accepted by {acceptors})"
-            yield Milestone(last.time, text, tuple(event.id for event in quorum), tuple(event.node for event in quorum))
+            deciding = quorum[-1]  # This acceptance completed the quorum.
+            ballot = ".".join(map(str, deciding.ballot))
+            # A choice is no event, so it has no name. `words_for` serves to print the value as all captions do.
+            choice = words_for(name="", fields={"value": deciding.value}, caption="chooses value {value}")
+            acceptors = tuple(event.node for event in quorum)
+            text = f"ballot {ballot} {choice} (accepted by {', '.join(sorted(acceptors))})"
+            yield Milestone(deciding.time, text, events=tuple(event.id for event in quorum), nodes=acceptors)
 
 
 def _first_events(recording: Recording) -> Iterator[Milestone]:
+    """Yield the first event of each type that the pattern marks as a milestone."""
     info = recording.info
     for name in info.vocabulary.milestones:
-        if rows := node_events(recording, name):
-            first = rows[0]
-            text = f"{first.node} {words_for(name, first.fields, info.vocabulary.event_captions.get(name))}"
-            work = work_id(info, first.fields)
-            count = f"first of {len(rows)} times" if len(rows) > 1 else ""
-            remarks = join_nonempty(", ", f"for {work}" if work else "", count)
-            yield Milestone(first.time, f"{text} ({remarks})" if remarks else text, (first.id,), (first.node,), name)
+        events = node_events(recording, name)
+        if not events:
+            continue
+        first = events[0]
+        caption = info.vocabulary.event_captions.get(name)
+        text = f"{first.node} {words_for(name, first.fields, caption)}"
+
+        remarks = []
+        if transaction_or_task := work_id(info, first.fields):
+            remarks.append(f"for {transaction_or_task}")
+        if len(events) > 1:
+            remarks.append(f"first of {len(events)} times")
+        if remarks:
+            text += f" ({', '.join(remarks)})"
+        yield Milestone(first.time, text, events=(first.id,), nodes=(first.node,), name=name)

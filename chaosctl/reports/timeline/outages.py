@@ -1,6 +1,10 @@
 """The outages of a run in words, for its timeline and for its downtime.
 
 For example: "0.12 s for the majority, 1.00 s for the clients of n2".
+
+An outage may hit the whole system, or only some clients. We identify clients by their *home*, which is the node or the
+region to which they belong even after a failover. A `Gap` is the time between two answers, with the outage in it. Its
+`f` names a kind of operation, such as "write", if only that kind went unserved.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -21,7 +25,7 @@ from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.support.units import NS_PER_S
 
 MIN_UNTOLD_SHARE = 1 / 3
-"""An outage of some clients gets a line if other lines leave out more than this share of its operations."""
+"""An outage of some clients is listed if more than this share of its unserved operations is in no other line."""
 
 
 class ListedOutage(NamedTuple):
@@ -48,20 +52,24 @@ def longest_outage_phrase(recording: Recording) -> str:
 
 
 def further_outages(recording: Recording) -> Iterator[tuple[str, str]]:
-    """Yield what the system's longest outage says nothing about, each as a value and a remark."""
+    """Yield the outages that the length of the longest outage does not show, each as the value and remark of a row.
+
+    These are the sum of all outages, the worst outage of only some clients, the worst period in which only some
+    operations were served, and the time for which chaosctl itself held the system down.
+    """
     outages = outages_of(recording)
     counted = notable_outages(outages.select(Slice()))
     longest_s = max((outage.seconds for outage in counted), default=0)
     if len(counted) > 1:
         yield f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages"
 
-    # Some clients: those that were cut off, or any that suffered for longer than all together.
+    # An outage of only some clients gets a row if it is longer than the system's, or if clients were cut off.
     if of_few := _outages_of_few(recording):
         gap, homes = max(of_few, key=lambda outage: outage.gap.seconds)
         if gap.seconds > longest_s or _cut_off_outages(recording):
             yield f"{outage_text(recording, [gap])} for the {clients_text(recording, gap.f, homes)}", ""
 
-    # Some operations, if more of them failed than the longest outage has cost.
+    # A partial outage gets a row if its length times its share of unserved operations exceeds the longest outage.
     if periods := degraded_periods(recording):
         period = max(periods, key=lambda each: len(each.unserved))
         length_s = (period.end_ns - period.start_ns) / NS_PER_S
@@ -73,7 +81,10 @@ def further_outages(recording: Recording) -> Iterator[tuple[str, str]]:
 
 
 def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
-    """Return the last fault before the longest outage began. A later one, such as a promotion, may be the cure."""
+    """Return the last fault before the longest outage began.
+
+    A fault that starts during the outage is not blamed. It may even be the cure, as when an operator promotes a node.
+    """
     outage = _longest_outage(recording)
     if outage is None:
         return None
@@ -92,6 +103,7 @@ def _spares_cut_off_clients(recording: Recording, longest: Gap | None) -> bool:
 
 
 def _outages_of_few(recording: Recording) -> list[ListedOutage]:
+    """Return the listed outages that hit only the clients of one side or one home, and not the whole system."""
     of_system = outages_of(recording).of_system
     return [outage for outage in listed_outages(recording) if outage.gap not in of_system]
 

@@ -23,14 +23,17 @@ from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
 
 MAX_EQUAL_ARROWS = 3
-"""A message, its lost retries, and the retry that arrives. Further ones are details."""
+"""After this many equal arrows, further ones count as details.
+
+Three arrows are enough for a message, its lost retries, and the retry that arrives.
+"""
 
 
 class Importance(IntEnum):
     """How much the reader needs a line. A screen that is too short loses the highest numbers first."""
 
     ESSENTIAL = auto()
-    """A fact that is no detail."""
+    """A fact that is not marked as `is_detail`, such as a crash."""
     FIRST_STEP = auto()
     """The first key step of its kind."""
     STEP = auto()
@@ -38,7 +41,7 @@ class Importance(IntEnum):
 
 
 class Line(NamedTuple):
-    """A fact or a key step. Its text is printable, and does not name the ends of an arrow."""
+    """A fact or a key step. Its text is printable, and does not name the senders and receivers of an arrow."""
 
     row: DiagramRow
     text: str
@@ -73,7 +76,7 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
     lifelines = [lifeline for lifeline in whole.lifelines if lifeline.name in nodes]
     names = {lifeline.name for lifeline in lifelines}
     wall = whole.wall
-    if wall:  # The lifeline of the clients is gone.
+    if wall:  # An outline has no lifeline for the clients, so the position of the partition's wall shifts.
         wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
@@ -94,8 +97,8 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
 def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
     """Yield a line for each row. `details` has the time and the text of the facts that are details."""
     topics: set[str] = set()
-    counts: Counter[object] = Counter()  # Of the arrows so far with the same ends and label.
-    lost_label = ""  # Of the row before, if that was a lost message.
+    counts: Counter[object] = Counter()  # How many arrows so far had the same senders, receivers and label.
+    lost_label = ""  # The label of the previous row, if that row was a lost message.
     for row in diagram.rows(limit=len(diagram.steps)):
         step = row.step
         lost_before = lost_label

@@ -1,5 +1,6 @@
 """What a stepwise run tried: a table of its faults.
 
+A stepwise run injects its faults in *steps*, and waits after each step until the system has recovered.
 Each row says what the clients saw from the start of a fault until the recovery:
 
     fault      at      clients saw        afterwards
@@ -41,7 +42,7 @@ CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
 """What a client can see, in display order.
 
 "refused" is a proper answer that says no, by a rule of the application. "late" is an answer after the timeout. A
-"failed" operation had no effect, and of an "indeterminate" one the client cannot know that.
+"failed" operation had no effect, and an "indeterminate" operation may or may not have had one.
 """
 
 
@@ -69,7 +70,7 @@ def step_row(recording: Recording, step: RecordedStep) -> StepRow:
 
 
 def has_recovered(recording: Recording, step: RecordedStep) -> bool:
-    """Return whether the system served again after a step, also its old data."""
+    """Return whether the system served again after a step, and its old data could still be read."""
     return step.end.has_recovered and step.end.time < _unreadable_since_ns(recording)
 
 
@@ -100,7 +101,10 @@ def _calls_by_time(recording: Recording) -> tuple[list[int], list[Call]]:
 
 
 def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> str:
-    """Say who took over and whether leaders overlapped. Beside the results of clients, only for a failed leader."""
+    """Return who took over after a fault, and for how long there were two leaders.
+
+    In a run with clients, the row already has their results, so we return "" unless the fault made a leader fail.
+    """
     failure = next((failure for failure in leader_failures(recording) if failure.fault.row == fault.row), None)
     if recording.info.load.has_clients and not failure:
         return ""
@@ -139,7 +143,11 @@ def _unreadable_since_ns(recording: Recording) -> int:
 
 
 def ineffective_faults(recording: Recording) -> dict[str, str]:
-    """Return why faults of a stepwise run have tested nothing, by name, unless that leaves the verdict unknown."""
+    """Return the faults of a stepwise run that tested nothing, by name, each with the reason.
+
+    A fault without an effect normally makes the verdict unknown, and is not listed here. We list the two exceptions: a
+    fault between nodes that had no traffic, and a fault that chaosctl drew at random.
+    """
     info = recording.info
     if not info.setup.is_stepwise:
         return {}

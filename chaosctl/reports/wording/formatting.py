@@ -5,6 +5,9 @@
     0.09909, "s"        0.09909 s                99.1 ms
 
 A share is a fraction from 0 to 1. A measured share is always rounded down, so that 99.999 % never appears as 100 %.
+
+Some values are not exact. A time such as an outage may have `bounds`, which are the least and the most that it can have
+been. A value that `is_lower_bound` may in truth be any amount higher, and appears as ">= 2 s".
 """
 
 import math
@@ -37,13 +40,19 @@ PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
 
 MIN_WIDTH_S = 0.05
-"""Bounds of a time that are closer to each other matter only to a threshold."""
+"""If the two bounds of a time are closer than this, we show them only if a threshold lies between them.
+
+`with_bounds` also treats a time below this as near 0.
+"""
 
 FEW_SAMPLES = 200
 """A share of so few samples is shown in whole percent."""
 
 OF_CLIENT_TIME = "of the clients' time"
-"""What availability is a share of in a closed loop, where one hanging operation holds back many others."""
+"""The words after an availability if the workload has no rate (a closed loop).
+
+Availability is then a share of time and not of operations, because one hanging operation holds back many others.
+"""
 
 CLIENT_KINDS = {"failover": "clients that fail over", "pinned": "pinned clients"}
 """How reports name the values of `client_kind`. Availability depends on it as much as on the system."""
@@ -114,7 +123,7 @@ def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, u
     would_look_like_zero = 0 < number < 0.01
     if unit == "share" and measured.samples <= FEW_SAMPLES and not would_look_like_zero:
         return f"{_percent_rounded_down(number, decimals=0):g} %"
-    if unit == "s" and number:  # Never in ms, because times stand in a column.
+    if unit == "s" and number:  # Always in seconds, so that the times in a column have the same unit.
         is_rough = bool(measured.bounds) or precision_s >= 0.01
         return f"{number:.2f} s" if is_rough else f"{number:.3f} s"
     return format_rounded(number, unit)
@@ -127,9 +136,10 @@ def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
 
 
 def with_bounds(text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False) -> str:
-    """Mark the text of a lower bound, and replace that of a time near 0 that nothing proves.
+    """Return `text`, which is the formatted `value`, changed so that it claims no more than was measured.
 
-    `upper_bound_s` is 0 for a value that has no `bounds`.
+    A lower bound gets the prefix ">=". A time near 0 whose upper bound is much higher becomes "under 0.16 s", because
+    the run does not prove the small value. `upper_bound_s` is 0 for a value that has no `bounds`.
     """
     if is_lower_bound:
         return f">= {text}"

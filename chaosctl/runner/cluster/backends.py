@@ -56,7 +56,7 @@ class BackendKind(Protocol):
 
     @property
     def promise(self) -> str:
-        """What a broker keeps through a crash. It is empty for a database."""
+        """The words for what a broker keeps through a crash, or "" for a database."""
 
     def create_data(self, template: Path | None) -> None:
         """Create the data folder. Copying an unused `template` is faster than initializing it. Blocks."""

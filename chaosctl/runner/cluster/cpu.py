@@ -6,9 +6,9 @@ A node works on one message at a time, as an event loop does, and sends what it 
 
 So with `message = "5ms"`, a request and its answer take 10 ms, and a node serves 100 requests per second. That is the
 model of A. Ailijiang, A. Charapko, M. Demirbas, "Dissecting the Performance of Strongly-Consistent Replication
-Protocols" (2019), section 3. Events and messages between the roles of one node cost nothing. So does a timer, but it
-waits its turn in the inbox, so a busy node sends its heartbeats late. That also bounds the outbox: while the node has
-something to send, neither a message nor a timer gives it more.
+Protocols" (2019), section 3. Events and messages between the roles of one node cost nothing. A timer costs nothing
+either, but it waits its turn in the inbox, so a busy node sends its heartbeats late. The outbox needs no limit: while
+the node has something to send, it handles no message or timer that could add more.
 
 The message log has a message as sent when it leaves the outbox, and as delivered when the handler gets it. A pause
 freezes the processor. A crash empties both queues, so a message that was still in the outbox was never sent.
@@ -81,11 +81,15 @@ class _Job(NamedTuple):
     cost_ns: int
     finish: Callable[[], None]
     drop: Callable[[str], None] | None = None
-    """Only a received message has this. It logs the reason why the message was lost."""
+    """The function that logs why a received message was lost. It is None for a timer and for an outgoing message."""
 
 
 class Cpu:
-    """The processor of one node. Its own times stand still during a pause, which is neither work nor a wait for it."""
+    """The processor of one node.
+
+    It has its own clock, `_now_ns`, which stands still while the node is paused. So a pause counts neither as busy time
+    nor as time that a job has waited.
+    """
 
     def __init__(self, node: str, table: CpuTable, journal: Journal) -> None:
         self._node = node
@@ -111,7 +115,8 @@ class Cpu:
     def receive(self, deliver: Callable[[], None], drop: Callable[[str], None]) -> None:
         """Call `deliver` once the node has read a message, or else `drop` with the reason for the message log."""
         if self._queue_length >= self._queue_limit:
-            if self._paused_at_ns is None:  # Otherwise the pause has lost it, and not a lack of capacity.
+            # A drop during a pause is not counted, because it does not show a lack of capacity.
+            if self._paused_at_ns is None:
                 self._sample.dropped += 1
             drop("inbox-full")
             return
@@ -129,7 +134,9 @@ class Cpu:
         """Call `transmit` once the node has sent a message, unless it crashes before."""
         self._outbox.append(_Job(self._now_ns(), self._cost_ns, transmit))
         if self._current is self._inbox and self._started_ns == self._now_ns():
-            self._stop()  # A handler runs just after we have turned to the next job. What it sends still comes first.
+            # `_finish` starts the next job of the inbox before the handler of the previous job runs. What that handler
+            # sends must come first, so we put off the job that has only just begun.
+            self._stop()
         self._start_next()
 
     def _start_next(self) -> None:

@@ -2,6 +2,8 @@
 
 Reports bypass the network, so no fault can drop them. The listener records each one, and then shows it to the triggers
 of faults and scripted operations. It also shows them the messages that the router passes on.
+
+Many reports come only from an *adapter*, which is the process that runs a real program, and looks like a node to us.
 """
 
 from typing import Any, Literal
@@ -73,11 +75,11 @@ class SyncReport(msgspec.Struct, tag_field="type", tag="synced"):
 
 
 class DelayedSyncReport(msgspec.Struct, tag_field="type", tag="sync_delayed"):
-    """An adapter holds back the first sync of its programs since a fault has made their disk slow."""
+    """A fault that slows the disk has had its first effect: an adapter has delayed a sync of its programs."""
 
 
 class DiskErrorReport(msgspec.Struct, tag_field="type", tag="disk_error"):
-    """An adapter lets the first call of its programs fail since a fault has broken their disk."""
+    """A fault that breaks the disk has had its first effect: an adapter has made a file call of its programs fail."""
 
 
 class WrongClockReport(msgspec.Struct, tag_field="type", tag="wrong_clock"):
@@ -87,7 +89,7 @@ class WrongClockReport(msgspec.Struct, tag_field="type", tag="wrong_clock"):
 
 
 class DamageReport(msgspec.Struct, tag_field="type", tag="file_damaged"):
-    """An adapter damages a file for a crash. `file` is None if it has found none."""
+    """An adapter has damaged a file, as a crash fault asked. `file` is None if it found no file to damage."""
 
     file: str | None = None
     offset: int = 0
@@ -101,7 +103,7 @@ class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     action: str = ""
     """What the point was armed to do. For "crash", the runner kills the node."""
     armed: int = 0
-    """0 if the fault waited for this point by name. If it waited for the nth match of `wildcard`, this is that n."""
+    """Which match of `wildcard` the fault waited for, such as 3 for the third. 0 if it named this point exactly."""
     wildcard: str = EVERY_POINT
     unsynced: list[str] | None = None
     """The keys of the store that the crash loses."""
@@ -144,13 +146,13 @@ class NotReadyReport(msgspec.Struct, tag_field="type", tag="not_ready"):
 
 
 class StepReport(msgspec.Struct, tag_field="type", tag="step_done"):
-    """An adapter has run its programs with `once`, or its setup."""
+    """An adapter has finished a step of its first start: the programs that are marked `once`, or the setup."""
 
     step: Literal["once", "setup"]
 
 
 class ActionReport(msgspec.Struct, tag_field="type", tag="action_ended"):
-    """An adapter has done the action of an `Act`. `error` is empty if it has succeeded."""
+    """An adapter has done the administrator's action that an `Act` message asked for. `error` is "" on success."""
 
     number: int
     error: str
@@ -160,6 +162,7 @@ class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", froze
     """An adapter tells of connections that do not pass through chaosctl. See `ProcessGuard`."""
 
     effect: Literal["note", "gap", "stop"]
+    """What this means for the run: "note" is only recorded, "gap" keeps a search from passing, "stop" ends the run."""
     address: str
     why: str
 
@@ -251,7 +254,8 @@ class NodeListener:
     def _on_sync(self, node: str, report: SyncReport) -> None:
         self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
         began_ns = self._journal.now_ns() - (report.duration_ns or 0)
-        if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
+        # If the node was paused during the sync, the pause explains the delay, so the sync does not count as late.
+        if self._members.by_name[node].resumed_ns <= began_ns:
             self._lateness.saw_sync(node, report.late_ns)
 
     def _on_disk_effect(self, node: str, report: DelayedSyncReport | DiskErrorReport) -> None:

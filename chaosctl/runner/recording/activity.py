@@ -29,13 +29,13 @@ class Activity:
         self._limit_ns = length_ns
 
     def begin_step(self, number: int, count: int | None, fault: str) -> None:
-        """Enter a step. There is no `count` if the clock decides how many there are."""
+        """Enter a step of a stepwise run. `count` is the number of steps, or None if they go on until time is up."""
         step = f"step {number} of {count}" if count else f"step {number}"
         self.begin(f"{step}, {printable(fault)}")
         self.on_step(self._phase)
 
     def wait_for(self, awaited: str | Callable[[], str], timeout_ns: int = 0) -> None:
-        """Say what the phase now waits for, such as "a leader". A function gives a text that changes meanwhile."""
+        """Say what the phase now waits for, such as "a leader". Pass a function if the text changes during the wait."""
         self._awaited = awaited
         self._since_ns = self._now_ns()
         self._limit_ns = timeout_ns

@@ -29,7 +29,7 @@ ms, and two-phase commit lost 10 to 40 % of its availability. A slowdown of 4 re
 """
 
 MAX_SYNC_DELAY_NS = 50 * NS_PER_MS
-"""A sync that the disk delays for longer is a stall of its node. Shorter delays count only on average."""
+"""A sync that the disk delays for longer than this is a stall. A shorter delay only adds to the mean lateness."""
 
 MAX_LAGGED_SHARE = 0.02
 """If chaosctl sends a larger share of the operations late, it has not kept the rate."""
@@ -46,12 +46,16 @@ class Tolerance(NamedTuple):
     """How fast the machine must be for a run."""
 
     shortest_timer_s: float
-    """The shortest time of any kind, such as a heartbeat's interval. Checks and thresholds allow for longer stalls."""
+    """The shortest timer of the run, which need not be a timeout: it may be the interval of a heartbeat.
+
+    A longer stall is recorded, so that checks and thresholds can allow for the time that it has cost.
+    """
     max_harmless_stall: TimeLimit
     """How long a process may stall before a timeout can expire, or the steps of a script can change their order."""
     latency_s: float
     """The mean latency of the fastest link; at least 1 ms, which timers on real processes need."""
     can_run_slower: bool
+    """Whether the subject can run in slow motion. Real programs cannot."""
 
 
 class Lateness:
@@ -94,7 +98,11 @@ class Lateness:
             self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
 
     def _record_stalls(self, delay: MachineDelay) -> None:
-        """Record the stalls that may have moved a measured time, even if they let no timeout expire."""
+        """Record one `MachineBusy` event with all waits for a CPU, slow syncs and times of saturation that matter.
+
+        A stall matters if it is longer than the harmless stall or the shortest timer. Even if it lets no timeout
+        expire, it may have changed a measured time. Saturation always matters.
+        """
         saturations = delay.saturations
         other_stalls = self._sync_stalls + [(RUNNER, saturation.stall) for saturation in saturations]
         lengths = [(stall.length_ns, process) for process, stall in other_stalls]

@@ -93,7 +93,10 @@ class RunFolder:
             self._stderr_log(node).write_text(text, encoding="utf-8")
 
     def write_findings(self, metrics: RunMetrics, verdict: VerdictDocument) -> None:
-        """Write metrics.json and the verdict. An instance of a search leaves verdict.json to that search."""
+        """Write metrics.json and the verdict.
+
+        The search of an application writes verdict.json itself, so its instances put their verdicts in another file.
+        """
         layout.write_json(self.path / layout.METRICS_FILE, metrics.as_json())
         verdict_file = layout.INSTANCE_FILE if self.plan.is_instance else layout.VERDICT_FILE
         layout.write_json(self.path / verdict_file, verdict)
@@ -159,7 +162,7 @@ class RunFolder:
 
 @cache
 def source_digest() -> str:
-    """Return sixteen hex digits that change with any module, by which replays and resumed sweeps notice new code."""
+    """Return a hash of chaosctl's source code, by which replays and resumed sweeps notice that it has changed."""
     digest = blake2b(digest_size=8)
     for name in sorted(glob("**/*.py", root_dir=PACKAGE_FOLDER, recursive=True)):  # Faster than pathlib.
         with open(f"{PACKAGE_FOLDER}/{name}", "rb", buffering=0) as file:

@@ -66,7 +66,10 @@ PRELOADED_MODULES = ("trio", "chaosctl.runner.runtimes.node_process")
 
 MADV_POPULATE_WRITE = 23
 MAX_COPIED_BYTES = 16 << 20
-"""Python keeps its objects in smaller regions. A larger one may be reserved by a library, and never be used."""
+"""The largest region of memory that `_copy_shared_memory` copies.
+
+Python keeps its objects in smaller regions. A larger region may be one that a library reserves and never uses.
+"""
 
 KILL_POLL_S = 0.001
 KILL_TIMEOUT_S = 5.0
@@ -110,7 +113,8 @@ class SupervisorLoop:
     def __init__(self, runner_socket: socket.socket, runner_pid: int) -> None:
         self._socket = runner_socket
         self._unreaped_nodes: dict[int, Start] = {}  # By process ID.
-        self._reported_pids: set[int] = set()  # Those of them whose exit was reported.
+        # The unreaped nodes whose exit we have already reported.
+        self._reported_pids: set[int] = set()
         self._lines = LineSplitter()
         self._order_decoder = msgspec.json.Decoder(Order)
         self._is_ending = False
@@ -184,7 +188,9 @@ class SupervisorLoop:
             for descriptor in runner_ends:
                 os.close(descriptor)  # Otherwise the node would never see end of file on its stdin.
             _set_up_child(child_ends, supervisor_pid)
-            # At a restart, this would add to the downtime. A large cluster runs in slow motion, and needs its memory.
+            # We warm up a pattern's node only at its first start, because at a restart the copying would add to the
+            # downtime. We also stop after `MANY_NODES`: so large a cluster runs in slow motion anyway, and the copies
+            # would take much memory.
             if start.command is None and start.incarnation == 0 and len(self._unreaped_nodes) < MANY_NODES:
                 _copy_shared_memory()
             return partial(_run_node, start)
@@ -274,7 +280,10 @@ def _run_node(start: Start) -> None:
 
 
 def _copy_shared_memory() -> None:
-    """Warm up a forked node. Otherwise its first messages wait while Linux copies each page that they touch."""
+    """Warm up a forked node by copying the memory that it shares with the supervisor.
+
+    Linux normally copies each page at the first write to it, which would delay the node's first messages.
+    """
     with contextlib.suppress(OSError):  # Only Linux has this file. Before version 5.14, it refuses the advice.
         for line in Path("/proc/self/maps").read_bytes().splitlines():
             addresses, permissions = line.split()[:2]

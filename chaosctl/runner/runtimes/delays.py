@@ -4,9 +4,12 @@
 long each thread has run and how long it has waited for a CPU, so the nodes need not help. On other systems only the
 timers are measured.
 
-The time on a CPU tells who is to blame. A run is *saturated* if its own processes use most of the CPU, and one of
-them never gets to rest, or many queue for each core.
-Each wait may then be short, while the queues grow without a limit.
+We sample these counters at short intervals, called *windows*. A thread has a *backlog* if it runs or waits for a CPU
+nearly all the time, because it then does not catch up with its work.
+
+The run itself may be what keeps the machine busy. It is *saturated* if its own processes use most of the CPU, and
+either a thread has a backlog or many threads queue for each core. Each wait may then be short, while the queues grow
+without a limit.
 
 All times are on the clock of the experiment, which passes `slowdown` times slower than real time (see `cpu_probe.py`).
 """
@@ -32,10 +35,13 @@ BUSY_SHARE = 0.9
 """A thread that runs or waits for a CPU for this share of the time does not catch up with its work."""
 
 MAX_LOAD = 2.3
-"""If more threads than this want each core, every message waits for several turns. Five nodes on two cores reach 2."""
+"""How many threads may want each core, on average. With more, every message waits for several other threads.
+
+For comparison, five nodes on two cores reach a load of 2.
+"""
 
 OWN_SHARE = 0.75
-"""If the run itself uses this share of the CPU, other programs are not to blame for that."""
+"""If the run itself uses this share of the CPU, other programs are not to blame for its waits."""
 
 SATURATION_WINDOWS = 8
 """Saturation must last for this many windows. An election, or a node that catches up, may use all CPUs for a moment."""
@@ -44,7 +50,7 @@ MIN_STARVED_SHARE = 0.25
 """A busy thread that waits for less than this share of the time is slow by itself, and not for lack of a CPU."""
 
 MAX_WATCHED_THREADS = 4
-"""Per process. To read the counters of hundreds of threads would itself delay the run."""
+"""How many threads of each process we sample. Reading the counters of hundreds would itself delay the run."""
 
 MAX_SCHEDSTAT_BYTES = 128
 
@@ -72,7 +78,7 @@ class Saturation(NamedTuple):
 
 
 class _Window(NamedTuple):
-    """The CPU time of all processes between two samples. Only `start_ns` is not in real time."""
+    """The CPU time of all processes between two samples. `start_ns` is in run time, and the rest in real time."""
 
     start_ns: int
     by_thread: dict[str, CpuTime]
@@ -99,7 +105,11 @@ class DelayMonitor:
         self.pids_by_name: Callable[[], Mapping[str, int]] = dict
         """Returns the processes to sample."""
         self.sees_backlogs = True
-        """False beside real programs. We sample only their adapters, and a slow start of one is no backlog."""
+        """Whether to look for backlogs and saturation.
+
+        It is False in a run of real programs. There we sample only their adapters, and an adapter that starts slowly
+        would be mistaken for a backlog.
+        """
         self._now_ns = now_ns
         self._slowdown = slowdown
         self._rounding_ns = EPOLL_ROUNDING_NS / slowdown
@@ -196,7 +206,11 @@ class DelayMonitor:
         self.record_delay(process, delay_ns)
 
     def _record_saturation(self) -> None:
-        """Record the last windows if they used up all cores, or the one core that the runner's thread can use."""
+        """Record a `Saturation` if the run was saturated during the last `SATURATION_WINDOWS` windows.
+
+        The load is the run's own if its processes used most of all cores. It is also the run's own if the runner used
+        most of one core, because its thread cannot use more.
+        """
         start_ns = self._windows[0].start_ns
         length_ns = self._last_sample_ns - start_ns
         one_core_ns = length_ns * self._slowdown

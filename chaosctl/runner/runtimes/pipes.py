@@ -45,7 +45,8 @@ class LineQueue:
             return False
         self._queue.append(line)
         self._queue_bytes += len(line)
-        # Waking the task costs several times as much as the write, so it gets only what does not fit into the pipe.
+        # If the task of `write_to` is idle, we write the line ourselves, because waking the task costs several times as
+        # much as the write. We wake it only for what does not fit into the pipe.
         if self._idle_descriptor is not None:
             self._unwritten = self._take_batch()
             with contextlib.suppress(OSError):  # The task will meet the same error, and handle it.

@@ -62,8 +62,10 @@ class Processes:
     """Implements `Runtime` with real processes.
 
     Its clock starts at `origin_ns` on CLOCK_MONOTONIC, and passes `slowdown` times slower than that clock.
-    Without `watches_nodes`, only late timers show a busy machine, which costs far less.
-    `DelayMonitor` explains `sees_backlogs`.
+
+    With `watches_nodes`, we keep measuring how long each process waits for a CPU. Without it, we notice a busy machine
+    only by our own late timers, which costs far less. With `sees_backlogs`, we also look for processes that never catch
+    up with their work (see `delays.py`).
     """
 
     def __init__(
@@ -354,7 +356,7 @@ class _Process:
 
 
 class _StderrLog(NamedTuple):
-    """Where to find the stderr of a node's latest process. Earlier ones wrote to the same file."""
+    """Where the stderr of a node's latest process begins. The node's earlier processes wrote to the same file."""
 
     path: Path
     offset: int
@@ -387,7 +389,7 @@ class _NodePipes(NamedTuple):
 class _SupervisorChannel:
     """Talks to the supervisor without blocking. `write_orders` and `read_reports` must run as background tasks.
 
-    Both are lines of JSON. `supervisor.py` describes the protocol.
+    Orders and reports are lines of JSON. `supervisor.py` describes the protocol.
     """
 
     def __init__(self, supervisor_socket: socket.socket) -> None:

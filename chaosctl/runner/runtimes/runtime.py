@@ -5,6 +5,8 @@ A runtime knows nothing about protocols or faults. To it, a node is a program th
 
 All times are *run time*, the clock that the nodes see. In simulation it jumps from event to event. On processes it is
 real time divided by `slowdown`. A *stall* is a time in which a process could have run, but the machine gave it no CPU.
+
+An *incarnation* is one life of a node, from a start to the next exit.
 """
 
 from __future__ import annotations

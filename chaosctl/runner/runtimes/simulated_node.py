@@ -1,7 +1,8 @@
 """A simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
 
-The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each incarnation
-gets a new `SimulatedHost`. Only the `SimulatedMachine` survives from one to the next.
+The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each start of the
+node begins a new *incarnation*, which gets a new `SimulatedHost`. Only the `SimulatedMachine` survives from one
+incarnation to the next.
 
 A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
 the node's `finally` blocks cannot send or store. A pause defers the node's input and timers until it resumes.
@@ -43,7 +44,7 @@ class HostedProgram(Protocol):
 
 
 class Observer(Protocol):
-    """Looks into a node, and changes nothing."""
+    """Watches the state and the timers of a node without changing them, so that `chaosctl play` can show them."""
 
     def saw_timer(self, timer: Timer) -> None:
         """Note a timer that starts now."""
@@ -58,7 +59,10 @@ class SimulatedMachine(msgspec.Struct):
     name: str
     disk: MemoryDisk
     points: dict[str, int] = msgspec.field(default_factory=dict)
-    """How often the node has passed each point. Counted only if a fault waits there."""
+    """How often the node has passed each point, which is a place in its code where a fault can strike.
+
+    Only the points at which a fault waits are counted here.
+    """
     stderr: list[str] = msgspec.field(default_factory=list)
 
 
@@ -83,7 +87,10 @@ class SimulatedHost:
         self.is_paused = False
         self._deferred_timers: list[Timer] = []  # Timers that expired during the current pause.
         self.queue_timer: Callable[[Callable[[], None]], None] | None = None
-        """If the node has a processor: takes the action of an expired timer, and calls it when its turn has come."""
+        """Queues the action of an expired timer until the node's simulated processor is free.
+
+        None unless the experiment simulates processors with `[cpu]`. See `cluster/cpu.py`.
+        """
         self.observer: Observer | None = None
         self.inbox: deque[bytes] = deque()
         self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
@@ -118,7 +125,7 @@ class SimulatedHost:
     def deliver(self, line: bytes) -> bool:
         """Hand a line to the program, or queue it if it must wait. Returns False if the inbox is full.
 
-        A line waits if the node cannot run, or if earlier lines are still being handed over, which it must not pass.
+        A line waits if the node cannot run. It also waits behind earlier lines, so that all arrive in order.
         """
         must_queue = self.inbox or self._is_read_scheduled or self.is_paused or self.has_exited
         if self._program is not None and not must_queue:
@@ -186,13 +193,15 @@ class SimulatedHost:
     def _expire(self, timer: Timer) -> None:
         """Fire a timer that is due, or defer it while the node is paused or busy.
 
-        A task that has not waited, as for a sync that takes no time, keeps its turn on the node's processor.
+        A timer of 0 seconds, as for a sync that takes no time, does not queue for the node's processor. Its task has
+        not really waited, so it keeps its turn.
         """
         if timer not in self.scheduler.timers:
             return
         if self.is_paused:
             self._deferred_timers.append(timer)
-            if self.observer:  # It may be the timer of a sync, which the disk has finished.
+            # Even a paused node can change: this may be the timer of a sync, which the disk has just finished.
+            if self.observer:
                 self.observer.look()
         elif self.queue_timer and timer.seconds > 0:
             self.queue_timer(partial(self._fire, timer))

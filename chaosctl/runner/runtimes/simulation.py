@@ -1,8 +1,8 @@
 """The deterministic runtime: each node and the runner have a `Stepper`, with a virtual clock and disks in memory.
 
 A run is a pure function of the experiment, the seed and the code. Time passes only from one *event* to the next: an
-event is a callback on the clock, such as the arrival of a message. Each incarnation of a node runs on a new
-`SimulatedHost`.
+event is a callback on the clock, such as the arrival of a message. After an event, a `Stepper` runs the tasks of its
+node until all of them wait. Each start of a node, called an *incarnation*, gets a new `SimulatedHost`.
 
 The nodes' output passes through a queue, so `on_line` is never called from inside `deliver`, `kill` or a node's `send`.
 Real processes behave in the same way, so the runner needs no special case.
@@ -56,7 +56,7 @@ def run_simulated(
 
     runner = Stepper(lambda timer: clock.call_at(clock.now_ns + to_ns(timer.seconds), timer.fire))
     runner.spawn(copy_context(), run_main)
-    # `steps` restarts at 0 when time advances, so the watchdog needs both.
+    # The watchdog measures progress by both the time and `steps`, because `steps` restarts at 0 when time advances.
     watchdog = stop_busy_loops(lambda: (clock.now_ns, clock.steps), clock.end_by_limit, is_interrupted)
     with GUARD, watchdog, suppress(BusyLoop), closing(simulation), closing(runner):
         clock.run(runner)
@@ -75,7 +75,10 @@ class Simulation:
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
         self.queue_timer: Callable[[str, Callable[[], None]], None] | None = None
-        """Set if nodes have processors. Takes a node and the action of its expired timer, which must wait its turn."""
+        """Called with (node, action) to queue an expired timer until the node's simulated processor is free.
+
+        None unless the experiment simulates processors with `[cpu]`.
+        """
         self.call_at = clock.call_at
         self._seed = seed
         self._clock = clock

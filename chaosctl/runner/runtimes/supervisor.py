@@ -30,10 +30,16 @@ from chaosctl.runner.data_folders.short_paths import remove_short_path
 SUPERVISOR_PROGRAM = (
     "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runner.runtimes._supervising import main; main()"
 )
-"""Uses the runner's import path. `python -m` would search the user's folder first, which may contain a `random.py`."""
+"""The code that starts the supervisor with the runner's import path.
+
+We avoid `python -m`, because it would search the user's folder first, which may contain a `random.py`.
+"""
 
 REQUEST_FILE_PREFIX = "request-"
-"""Names the files that hold a scenario's request and its response while it is under way. They may have secrets."""
+"""The prefix of the files that hold a scenario's request and its response while the request is under way.
+
+These files may contain secrets, so `remove_data` deletes any that are left.
+"""
 
 EXIT_TIMEOUT_S = 10.0
 """Cleaning up normally takes milliseconds. A supervisor that needs longer than this is killed."""

@@ -54,8 +54,9 @@ class Timers:
             await trio.sleep(max(0, time_ns - self.now_ns()) / NS_PER_S * self._slowdown)
             if self.now_ns() >= time_ns:  # trio may wake us a bit early.
                 break
-        # After a stall, `run` wakes together with us. Without its turn, the workload could end before its last fault
-        # starts. The turns are bounded, because actions never catch up with a rate that is too high.
+        # After a stall, the task of `run` wakes together with us, and may have actions that were due before `time_ns`.
+        # We yield to it, or the workload could end before its last fault starts. We yield at most twice, because `run`
+        # never catches up if the workload's rate is too high.
         for _ in range(2):
             if self._heap and self._heap[0].due_ns < time_ns:
                 await trio.lowlevel.checkpoint()
@@ -72,7 +73,8 @@ class Timers:
     def _drop_cancelled(self) -> None:
         """Drop cancelled actions that are due soon, so that we do not wake for the timeout of each answered request.
 
-        Later ones stay, because waking for one now and then shows whether our process stalls.
+        Cancelled actions that are due later stay on the heap, because waking now and then shows whether our process
+        stalls.
         """
         until_ns = self.now_ns() + MIN_IDLE_WAKE_NS
         while self._heap and self._heap[0].scheduled.action is None and self._heap[0].due_ns < until_ns:

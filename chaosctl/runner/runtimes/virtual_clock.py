@@ -1,6 +1,7 @@
 """The clock and event queue of a discrete-event simulation.
 
-The clock jumps to the earliest event and runs it. Tasks that the event wakes run before the next event.
+The clock jumps to the earliest event and runs it. An event may cause *reactions*, such as running the tasks that it has
+woken. All reactions run before the next event.
 
 The clock also ends a run that would never finish:
 
@@ -77,7 +78,7 @@ class VirtualClock:
         return event
 
     def call_soon(self, action: Callable[[], None]) -> None:
-        """Call a function after the events that are due now. Mostly there are none, and it can skip the queue."""
+        """Call a function after the events that are due now. Usually none is due, and it can run as a reaction."""
         if self._heap and self._heap[0][0] == self.now_ns:  # The time of the earliest event.
             self.call_at(self.now_ns, action)
         else:

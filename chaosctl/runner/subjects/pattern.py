@@ -1,4 +1,8 @@
-"""A pattern as the subject. It declares its times, checks and roles, so chaosctl has to assume none of them."""
+"""Makes a pattern the subject of a run, which is the system under test.
+
+A pattern declares its times, checks and roles, so chaosctl need not guess them. This module turns the declarations into
+the answers that the runner needs. `Subject` documents the methods.
+"""
 
 from collections import Counter
 from collections.abc import Callable
@@ -64,7 +68,7 @@ class PatternSubject(Subject):
     experiment: PatternExperiment
     pattern: Pattern
     observe: "Callable[[str, Node, SimulatedHost], Observer] | None" = None
-    """A game sets this, to look into each simulated node that starts."""
+    """Makes an `Observer` for each simulated node that starts. `chaosctl play` sets this to show the nodes' states."""
 
     def __init__(self, experiment: PatternExperiment) -> None:
         system = experiment.system
@@ -81,7 +85,8 @@ class PatternSubject(Subject):
         self.default_workload = next(iter(pattern.workloads), "")
         self.default_grace_s = self._recovery_s or Subject.default_grace_s
         self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
-        # Not the nodes themselves. They would keep each run of a search in memory until a full garbage collection.
+        # For each simulated node that has started, how often it has passed each point. We keep only these counts,
+        # because a reference to the nodes would hold each run of a search in memory until a full garbage collection.
         self._passes_of_nodes: list[dict[str, int]] = []
 
         self.databases = pattern.servers(system.options, self.placement)
@@ -252,6 +257,7 @@ class PatternSubject(Subject):
         return self._with_vocabulary(self._with_quorums(info, options))
 
     def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
+        """Add how many members the pattern needs to serve, to elect a leader, and to take over from a lost leader."""
         membership = info.membership
         member_count = len(membership.members)
         if self.pattern.takeover_quorum:
@@ -259,7 +265,8 @@ class PatternSubject(Subject):
         if self.pattern.quorum is None:
             return replace(info, membership=membership)
         election_quorum, quorum = options.quorums(self.pattern.quorum(member_count))
-        # Quorums that need not overlap exclude nobody, because each side of a partition may have one.
+        # Quorums can shut out one side of a partition only if the two kinds of quorum always overlap. Otherwise each
+        # side may have a quorum of its own.
         can_exclude = options.uses_quorum() and election_quorum + quorum > member_count
         if can_exclude:
             membership = replace(membership, takeover_quorum=election_quorum)
@@ -278,6 +285,8 @@ class PatternSubject(Subject):
             if records_variables(role):
                 with_variables.update(self.placement[name])
 
+        # Reports explain the key steps with the pattern's own texts. A broken variant gets none, because its bug may
+        # make a text untrue.
         key_messages, key_events = {}, {}
         if not self.experiment.system.broken:
             for step, text in pattern.key_steps.items():

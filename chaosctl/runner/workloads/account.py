@@ -84,7 +84,7 @@ class Account(Workload):
         return self._new_entry(f, amount=random.randint(1, MAX_AMOUNT))
 
     def small_script(self) -> list[Invocation]:
-        """Return entries and reads. If the options have the opening balance, it covers only one withdrawal."""
+        """Return two withdrawals, a read and a deposit. Each withdrawal takes the whole opening balance, if known."""
         amount = self.options.opening or MAX_AMOUNT
         first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
         return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))

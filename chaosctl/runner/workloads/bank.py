@@ -42,7 +42,7 @@ HOT_ACCOUNTS = (0, 1)
 """The numbers of the accounts for which the transfers of the option `hot` compete."""
 
 USUAL_BALANCE = 100
-"""The opening balance that a small script assumes if the options have none. It is the default of the patterns."""
+"""The opening balance that `small_script` assumes if the options have none. It is the default of the patterns."""
 
 AUDITED_ROLE = "resource-manager"
 """The role that holds accounts. If the system does not have it, clients audit every node."""
@@ -58,12 +58,12 @@ class AuditedWorkload(Workload):
         return self.placement.get(AUDITED_ROLE) or self.nodes
 
     def random_audit(self, random: Random) -> Invocation:
-        """Return an audit of a node that holds accounts. If all nodes hold the same ones, the client chooses."""
+        """Return an audit of a random node with the `AUDITED_ROLE`. Without that role, the client chooses the node."""
         holders = self.placement.get(AUDITED_ROLE)
         return Invocation("audit", node=random.choice(holders) if holders else None)
 
     def with_audits(self, *transactions: Invocation) -> list[Invocation]:
-        """Return a small script of two transactions, audits of up to three nodes, and the other transactions."""
+        """Return a `small_script`: the first two transactions, then audits of up to three nodes, then the rest."""
         audits = (Invocation("audit", node=node) for node in self.audited_nodes[:3])
         return self.spread(*transactions[:2], *audits, *transactions[2:])
 
@@ -241,6 +241,9 @@ def _has_names_and_number(value: dict[str, Any], number_field: str) -> bool:
 
 
 def _rival_amounts(balance: int) -> tuple[int, int]:
-    """Return two amounts of which a balance covers either, but not both. They differ, so checks can tell them apart."""
+    """Return two amounts that each fit the balance, but together exceed it.
+
+    The amounts differ, so that the checks can tell which of them was paid.
+    """
     small_amount = (balance // 10) or 1
     return small_amount, balance

@@ -9,7 +9,7 @@ They keep almost no state. The checks compare the answers with each other and wi
     suspects   the nodes that a failure detector believes to have crashed
     work       the node that did the work, its fencing token, and the position of that work
     task       the run of the task that counts
-    audit      that run, for every task
+    audit      for every task, the run that counts
 
 A *fencing token* is a number that grows with each new holder of a lease. A resource uses it to reject an earlier holder
 that still believes it has the lease.
@@ -70,7 +70,10 @@ class Consensus(Workload):
         return Invocation("propose", next(self._next_value))
 
     def small_script(self) -> list[Invocation]:
-        """Return rival proposals, so many that a node can get another after a crash, and questions to two learners."""
+        """Return five competing proposals, and a `learn` for each of two learners.
+
+        With this many proposals, a node can receive a second proposal after a crash.
+        """
         proposals = self.spread(*(Invocation("propose", value) for value in (1, 2, 3, 4, 5)))
         return proposals + [Invocation("learn", node=node) for node in self._learners[:2]]
 

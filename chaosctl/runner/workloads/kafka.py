@@ -109,7 +109,7 @@ class KafkaWorkload(Workload):
         if random.random() < SEND_SHARE:
             return self._next_send(random.choice(self._open_keys))
         # Of the other operations, one in five is a commit and one in five lists the committed offsets. The rest are
-        # polls, and so is a commit or a listing that is not possible now.
+        # polls. If a commit or a listing is not possible now, the client polls instead.
         match random.randrange(5):
             case 0 if self._uncommitted_keys and not self._is_committing and self.options.commits:
                 return self._next_commit()
@@ -119,7 +119,7 @@ class KafkaWorkload(Workload):
         return self._next_poll(random)
 
     def keys_of(self, invocation: Invocation) -> list[Key]:
-        """Return the log of a send. The final reads cover the polls of every log."""
+        """Return the key of a send. Polls need no probes by key, because the final reads poll every log anyway."""
         return invocation.value[:1] if invocation.f == "send" else []
 
     def probe_key(self, kind: str, key: Key) -> Invocation | None:

@@ -32,10 +32,13 @@ from chaosctl.runner.workloads.workload import (
 )
 
 CAS_RACE_SHARE = 0.5
-"""Share of races, which are operations sent at the same moment, that consist of compare-and-sets."""
+"""The share of races that consist of compare-and-sets. A race is a group of operations sent at the same moment."""
 
 SHARE_OF_OLD_READS = 0.25
-"""So many reads go to keys that were set aside. If only the final reads did, no loss could be tied to its fault."""
+"""The share of reads that go to keys which were set aside, and not yet read back.
+
+If only the final reads looked at these keys, we could not tell which fault has lost a write.
+"""
 
 
 class KeyValueOptions(WorkloadOptions, frozen=True):
@@ -84,9 +87,9 @@ class KeyValueWorkload(Workload):
         self._awaits_first_write = self.options.writes_first and self.options.reads < 1
         self._current_key = -1  # The key of the last operation. At first it is none of the keys.
         self._operations_left_on_key = 0
-        self._keys = list(range(self.options.keys))  # Those in use.
+        self._keys = list(range(self.options.keys))  # The keys in use.
         self._keys_set_aside: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
-        self._read_back_count = 0  # How many of those were read back.
+        self._read_back_count = 0  # How many of `_keys_set_aside` were read back.
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
@@ -126,9 +129,10 @@ class KeyValueWorkload(Workload):
         return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
     def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
-        """Replace the second half of the keys and those of `writes`, so that no later write hides a loss in them.
+        """Take some keys out of use, so that no later write hides a loss in them. New keys take their places.
 
-        The others stay in use, to test that the system handles new writes to data that it has recovered.
+        This applies to the second half of the keys, and to every key in `writes`. The other keys stay in use, to test
+        that the system handles new writes to data that it has recovered.
         """
         written = {key for write in writes for key in self.keys_of(write)}
         for slot, key in enumerate(self._keys):
@@ -162,7 +166,7 @@ class KeyValueWorkload(Workload):
         return None if old_value is None else Invocation("cas", [key, [old_value, next(self._next_value)]])
 
     def small_script(self) -> list[Invocation]:
-        """Return operations on one key. The fourth is a second read, which can show a value that goes back."""
+        """Return operations on one key. A second read comes early, because it can show that an old value returns."""
         read = Invocation("read", [0, None])
         first, second, third = (Invocation("write", [0, value]) for value in (1, 2, 3))
         rivals = (Invocation("cas", [0, [1, value]]) for value in (4, 5))

@@ -69,7 +69,10 @@ class LockWorkload(Workload):
         return Invocation("acquire", {"owner": f"{name}-{self._acquire_counts[client]}"})
 
     def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return acquires to send at the same moment. If the lock may be held, return releases for the next race."""
+        """Return acquires to send at the same moment.
+
+        If the lock may be held, return releases instead, so that the next race finds the lock free.
+        """
         if not self.is_holding and any(self._possible_holders.values()):
             return self._release_all()
         return super().race(count, random)

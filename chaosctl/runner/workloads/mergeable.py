@@ -41,7 +41,7 @@ class MergeableOptions(WorkloadOptions, frozen=True):
     """Share of reads."""
 
     def shares(self) -> dict[str, float]:
-        """Return the share of reads, and the highest one of each change that a subclass may have."""
+        """Return the share of reads, and an upper bound on the share of each update that a subclass may send."""
         return {"read": self.reads} | dict.fromkeys(("increment", "add", "remove"), 1 - self.reads)
 
 

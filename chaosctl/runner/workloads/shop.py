@@ -50,7 +50,10 @@ class ShopOptions(WorkloadOptions, frozen=True):
             raise ValueError(f"orders must be at most {1 - TRACK_SHARE:g}, because the other operations track them.")
 
     def shares(self) -> dict[str, float]:
-        """Return the shares that can be 0. Orders are not listed: while none exists to track, clients order instead."""
+        """Return the shares that can be 0.
+
+        The share of orders is never 0, even with `orders = 0`: a client that has no order to track places one.
+        """
         return {"browse": 1 - self.orders - TRACK_SHARE} | dict.fromkeys(FINAL_READ_ROLES, 0.0)
 
 

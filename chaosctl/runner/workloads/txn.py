@@ -63,7 +63,11 @@ class _Transactions(Workload):
         return Invocation("txn", [self._random_micro_operation(random) for _ in range(length)])
 
     def small_script(self) -> list[Invocation]:
-        """Return a transaction, its rivals in a lost update and in a write skew, and two that read both keys."""
+        """Return five transactions on two keys.
+
+        Together with the first transaction, the second can show a lost update, and the third a write skew. The last two
+        only read both keys.
+        """
         read_x, read_y = (["r", key, None] for key in (0, 1))
         write = self.write_name
         transactions = (
@@ -116,7 +120,7 @@ class _Transactions(Workload):
         return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
 
     def keys_of(self, invocation: Invocation) -> list[Key]:
-        """Return the keys that a transaction writes, or those of a read-only one."""
+        """Return the keys that a transaction writes. If it writes nothing, return the keys that it reads."""
         written = [key for f, key, _value in invocation.value if f != "r"]
         return written or [key for _f, key, _value in invocation.value]
 

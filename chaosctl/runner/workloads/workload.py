@@ -22,7 +22,10 @@ import msgspec
 from chaosctl.node.messages import TimerSetting
 
 SCENARIO = "run of the scenario"
-"""The operation that runs `workload.scenario` once. The history has only the requests of that iteration."""
+"""The name of the operation that runs the user's test, `workload.scenario`, once.
+
+The history does not record this operation itself, but only the requests that the test sends.
+"""
 
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 """A fraction of all operations."""
@@ -46,7 +49,7 @@ MAX_QUOTED_CHARS = 60
 
 SMALL_SCRIPT_LENGTH = 6
 SMALL_SCRIPT_DRAWS = 50
-"""`Workload.small_script` chooses from so many operations, because writes or reads may be rare."""
+"""How many operations `Workload.small_script` draws to choose from. It needs many, as writes or reads may be rare."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""
@@ -61,13 +64,16 @@ class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, k
     inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
     set_by_pattern: ClassVar[tuple[str, ...]] = ()
-    """Those of them that describe the system, so that a file may set them only for nodes without such an option."""
+    """Names of inherited options that describe the system itself, such as an opening balance.
+
+    If the pattern has such an option, a file must set it in `system.options`, and not for the workload.
+    """
     needed_handlers: ClassVar[dict[str, str]] = {}
     """By option: the handler that a pattern must have, if a file turns that option on."""
     starts_with_first_fault: ClassVar[bool] = False
     """Whether there is an option `start`, whose default is the time of the first fault."""
     exclusive_shares: ClassVar[tuple[str, ...]] = ()
-    """Names of shares that divide the same operations among them."""
+    """Names of options that are shares of the same operations, and so must add up to at most 1."""
 
     def __post_init__(self) -> None:
         shares = {name: getattr(self, name) for name in self.exclusive_shares}
@@ -114,9 +120,11 @@ class Outcome(msgspec.Struct, frozen=True):
     error: list[Any] | None = None
     """The error's name, optionally followed by a text."""
     status: int = 0
-    """As in `Operation`, like the next two."""
+    """The HTTP status of an error, or 0."""
     timer: TimerSetting | None = None
+    """The timer of the pattern whose expiry caused the error."""
     no_connection: bool = False
+    """Whether the error comes from an adapter that could not connect to its node."""
 
 
 def require_int(value: Any) -> int:
@@ -144,14 +152,14 @@ class Workload:
     operations: ClassVar[tuple[str, ...]]
     """The names of all operations, including those of the final reads."""
     idempotent: ClassVar[frozenset[str]] = frozenset()
-    """Operations that change nothing. One without an answer counts as failed, because it cannot have had an effect."""
+    """Operations that change nothing. If such an operation gets no answer, it counts as failed: it had no effect."""
     refusals: ClassVar[Refusals] = {}
     """By operation, the errors with which a healthy system refuses it. Such an answer counts as available."""
     ambiguous: ClassVar[frozenset[str]] = frozenset()
     """Operations whose effect no later read can identify, such as adding 1 to a counter.
 
-    Each indeterminate one widens the range of results that the checks must accept. So clients send only one at a time
-    to a node that has stopped answering.
+    Whenever such an operation is indeterminate, the checks must accept a wider range of results. So clients send these
+    operations only one at a time to a node that has stopped answering.
     """
     exhaustible = frozenset[str]()
     """Operations that a healthy system may refuse for ever, because money or stock is used up. See control_run.py."""
@@ -163,11 +171,14 @@ class Workload:
     """
 
     swarm: ClassVar[dict[str, list[Any]]] = {}
-    """Values that `explore` tries for its options, as in `Pattern.swarm`."""
+    """Values that `explore` tries for the workload's options, as in `Pattern.swarm`."""
     key_field: ClassVar[int | str | None] = None
-    """Where the value of a write names its object, such as 0 for `[key, value]`. None if there is only one object."""
+    """The index or field of a write's value that holds its key, such as 0 for `[key, value]`.
+
+    None if the workload has only one object, and so needs no keys.
+    """
     verified_operations: ClassVar[int] = 3
-    """How many operations of `small_script` are verified if `[verify]` names bounds, but not `operations`."""
+    """How many operations of `small_script` the model checker uses if `[verify]` sets bounds, but not `operations`."""
 
     def __post_init__(self) -> None:
         """Set up the state of a subclass."""
@@ -186,7 +197,7 @@ class Workload:
         return Invocation(f)
 
     def script_value(self, f: str, value: Any) -> Any:
-        """Return what a step of a script must say for a value of the history. The inverse of `scripted`."""
+        """Convert a value from the history into the form that `workload.script` takes. The inverse of `scripted`."""
         return value
 
     def request(self, invocation: Invocation) -> Body:
@@ -204,9 +215,12 @@ class Workload:
     def small_script(self) -> list[Invocation]:
         """Return a few conflicting operations for the model checker, each with its node.
 
-        An exhaustive search finishes only the first few, so it begins with two writes that conflict and a read. The
-        read stands between them if two writes alone would give the checks nothing to compare. Each operation has a
-        client of its own and must be legal at any time, because the model checker sends any of them in any order.
+        An exhaustive search can afford only the first few operations, so the script begins with two conflicting writes
+        and a read. The read stands between the writes if they alone would give the checks nothing to compare. Each
+        operation has a client of its own and must be legal at any time, because the model checker sends any of them in
+        any order.
+
+        By default, we draw operations from `next`, and alternate writes of the same object with reads.
         """
         random = Random(0)
         fresh = type(self)(self.options, self.nodes, self.placement)  # `next` changes the state of a workload.
@@ -222,13 +236,16 @@ class Workload:
         return self.spread(*alternating)[:SMALL_SCRIPT_LENGTH]
 
     def objects_written(self, invocation: Invocation) -> list[Any]:
-        """Return the keys that an operation may change. Two writes conflict if they share one."""
+        """Return the keys that an operation may change. Two writes conflict if they share one.
+
+        If the workload has only one object, None stands for its key.
+        """
         if invocation.f in self.idempotent:
             return []
         return [None if self.key_field is None else invocation.value[self.key_field]]
 
     def spread(self, *operations: Invocation) -> list[Invocation]:
-        """Return the operations that the options allow. Those without a node go to the nodes in turn."""
+        """Assign the nodes in turn to the operations that name no node. Drop operations that the options turn off."""
         shares = self.options.shares()
         allowed = [operation for operation in operations if shares.get(operation.f, 1) > 0]
         return [
@@ -258,7 +275,7 @@ class Workload:
     def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
         """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault.
 
-        The data that `writes` went to is always part of it.
+        The data that is set aside always includes what `writes` have written.
         """
 
     def read_back(self) -> list[Invocation]:
@@ -266,7 +283,7 @@ class Workload:
         return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
 
     def read_all_back(self) -> None:
-        """Make the next `read_back` cover the older data too, if it leaves out what it has read before."""
+        """Make the next `read_back` read all data. Some workloads otherwise skip what they have read back before."""
 
     # Optional hooks.
 
@@ -282,13 +299,13 @@ class Workload:
         return invocation.f
 
     def keys_of(self, invocation: Invocation) -> list[Key]:
-        """Return the keys that an operation uses. If it fails, each must show with `probe_key` that it works again."""
+        """Return the keys that an operation uses. If the operation fails, the runner probes them with `probe_key`."""
         return []
 
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         """Return a new operation of this kind on only this key, or None if the key must be left alone.
 
-        `reads_of` also asks for the kind "read".
+        `kind` is a result of `kind_of`, or "read", which `reads_of` asks of every workload.
         """
         return None
 

@@ -44,7 +44,7 @@ REGRESSIONS = {
     MetricKey("downtime", ALL): "downtime rose by {:.2f} s",
     MetricKey("availability", ALL): "availability fell by {:.2%}",
 }
-"""The values in which a new version must not be worse, each with its sentence."""
+"""The metrics in which a new version must not be worse, each with the sentence that reports a regression."""
 
 
 def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> CompareDocument:
@@ -56,7 +56,11 @@ def as_document(comparison: Comparison, named_metrics: Sequence[str] = ()) -> Co
 
 
 def as_range_document(search: RangeSearch, named_metrics: Sequence[str] = ()) -> CompareDocument:
-    """Return the document of `compare --vary KEY=LOW..HIGH --json`, without its `command`."""
+    """Return the document of `compare --vary KEY=LOW..HIGH --json`, without its `command`.
+
+    Such a search has a column for each valid value that it has tried. `holds` gives the first and the last value of
+    each stretch in which all tried values pass.
+    """
     columns = search.comparison.columns
     values = []
     for number in sorted(search.tried):
@@ -182,7 +186,10 @@ def _reason(error: BadInput) -> str:
 
 
 def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThreshold:
-    """Summarise the threshold at this position of the file, with the values by which each run has judged it."""
+    """Summarise `expect.thresholds[position]`: what each column measured, and how many of its seeds missed it.
+
+    If the threshold's own `min` or `max` differs between the columns, that bound is given as None.
+    """
     threshold, *others = (column.experiment.expect.thresholds[position] for column in columns)
     is_min_varied = any(other.min != threshold.min for other in others)
     is_max_varied = any(other.max != threshold.max for other in others)
@@ -209,7 +216,7 @@ def _compare_threshold(position: int, columns: Sequence[Column]) -> ComparedThre
 
 
 def _judged_values(position: int, column: Column) -> Values:
-    """Return the value by which each seed has judged the threshold at this position."""
+    """Return the value that each seed has compared with `expect.thresholds[position]`."""
     measured = {}
     at_most = {}
     upper_bounds = []
@@ -252,7 +259,7 @@ def _display_order(name: str) -> tuple[int, str, int, str]:
 
 
 def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]], *, is_rated: bool) -> ComparedMetric:
-    """Summarise one key, such as "availability/faults", in each column. A column is its results by seed."""
+    """Summarise one metric, such as "availability/faults". `columns` has the results of each column by seed."""
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
 
@@ -297,7 +304,8 @@ def _difference(reference: Values, other: Values, better: str) -> ColumnDifferen
     higher, lower = (other, reference) if difference > 0 else (reference, other)
 
     rating = ""
-    # A column counts as lower only if it stays so even with infinity in place of each lower bound.
+    # Some values are only lower bounds, such as the length of an outage that never ended. So a column counts as lower
+    # only if it stays lower with each of its values as high as it may have been.
     is_lower = lower.highest_median < median(higher.measured.values())
     # The test is two-sided, so each direction gets half of ALPHA.
     if better and is_lower and is_significantly_higher(higher.measured, lower.at_most, ALPHA / 2):

@@ -1,7 +1,8 @@
 """What the clients of each variant experienced over time, as the mean of all seeds.
 
-A median would hide an outage that comes at another time with each seed. All variants share the same windows of time,
-so that reports can draw them over one axis.
+We use the mean, because a median would hide an outage that comes at another time with each seed. Time is divided into
+*windows* of equal length, and a *series* has one value per window. All variants share the same windows, so that reports
+can draw them over one axis.
 """
 
 import math
@@ -31,9 +32,9 @@ class Timeline(msgspec.Struct):
 
     end_ns: int
     availability: dict[str, list[Window]]
-    """By side of a partition, and under "" for all clients."""
+    """The availability in each window, for each side of a partition. The key "" stands for all clients."""
     faults: dict[str, list[Span]] = {}
-    """By kind."""
+    """For each kind of fault, the spans of time in which it was active."""
     anomalies: dict[str, list[int]] = {}
     """When each stale read began, and when each lost write was acknowledged."""
     has_quorum: bool = True
@@ -63,7 +64,10 @@ class Timeline(msgspec.Struct):
 
 
 def window_length_ns(end_ns: int) -> int:
-    """Return a round length, because faults begin at round times, and an outage must not seem to precede its fault."""
+    """Return the shortest round length with which `MAX_WINDOWS` windows cover a run.
+
+    Faults usually begin at round times. If a window began just before a fault, the outage would seem to precede it.
+    """
     return next(length_ns for length_ns in ROUND_LENGTHS_NS if end_ns <= MAX_WINDOWS * length_ns)
 
 

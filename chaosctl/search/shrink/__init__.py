@@ -5,9 +5,11 @@ that the original failed. Built-in patterns are simulated once per proposal. A r
 majority of several runs must fail, and further runs confirm the final result.
 
 Random choices hinder shrinking, because removing one operation changes all later draws. So in simulation we also try to
-replace the random workload with a *script*, a fixed list of operations, and random faults with those of
-`single_messages.py`.
-A *storm*, a run with many faults, gets those of `single_faults.py` instead: it has too many messages to list them.
+replace chance with a record of what it did. The random workload becomes a *script*, a fixed list of operations. Random
+loss, duplication and delay become one fault per affected message (`single_messages.py`).
+
+A *storm*, which is a run with many faults, has too many messages for that. There we write one fault for each time that
+a fault struck (`single_faults.py`).
 """
 
 import time
@@ -39,8 +41,8 @@ from chaosctl.support.text import as_sentence, safe_name
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
 
-MAX_FINDINGS = 7
-"""Evidence that is kept per check. It is taken from the end, which shows the outcome."""
+MAX_FACTS = 7
+"""How many pieces of evidence we keep per check. We keep the last pieces, because they show the outcome."""
 
 MIN_STORM_FAULTS = 6
 """A run in which faults start this often is a storm."""
@@ -66,7 +68,7 @@ class ShrinkResult:
     """The checks and metrics that the original run failed."""
     why: str
     evidence: tuple[Evidence, ...] = ()
-    """Of the checks that the final experiment fails."""
+    """The evidence from the checks that the final experiment fails."""
     runs: int = 1
     wall_s: float = 0.0
     removed: dict[str, list[str]] = field(default_factory=dict)
@@ -116,7 +118,7 @@ def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
         "seed": result.experiment.seed or 0,
         "violates": sorted(result.violated),
         "why": result.why,
-        "evidence": [finding.text for finding in result.evidence],
+        "evidence": [piece.text for piece in result.evidence],
         "faults": [toml_text(as_written(fault)) for fault in result.experiment.faults],
         "runs": result.runs,
         "wall_s": result.wall_s,
@@ -194,7 +196,10 @@ class _Shrinker:
         return result
 
     def _cut_storm(self, reduction: Reduction) -> bool:
-        """If the run is a storm, end it soon after its failure, which makes all later runs cheap, and return True."""
+        """Return whether the run is a storm. If it is, give each occurrence a fault of its own, and shorten the run.
+
+        Ending the run soon after its failure makes all later proposals cheap to simulate.
+        """
         recording = record(_plan(reduction.smallest))
         periods = list(Phases.of(recording).faults) if recording else []
         if len(periods) < MIN_STORM_FAULTS:
@@ -256,8 +261,8 @@ class _Shrinker:
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     """Return the experiment with which shrinking begins.
 
-    Most files leave the grace period to a default, but only a value in the experiment can shrink, so we write it in.
-    Thresholds that were met are no part of the failure, and go.
+    Most files leave the grace period to a default, but only a value in the experiment can shrink, so we write it in. We
+    also remove the thresholds that were met, because they are no part of the failure.
     """
     expect = plan.experiment.expect
     thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]
@@ -276,12 +281,12 @@ def _run(plan: Plan, *, is_simulated: bool) -> _RunSummary:
             _, verdict = judge_in_simulation(plan, messages_wanted=True)
         else:
             with TemporaryDirectory() as folder:
-                run = run_slow_enough(plan, Path(folder))
+                run = run_slow_enough(plan.again(), Path(folder))
             if run.interrupted:
                 raise KeyboardInterrupt
             verdict = run.verdict
     except RunError as error:
         return _RunSummary(violated=frozenset(), why=str(error))
     failed = [check for check in verdict.checks.values() if check.result == "fail"]
-    evidence = tuple(finding for check in failed for finding in check.evidence[-MAX_FINDINGS:])
+    evidence = tuple(piece for check in failed for piece in check.evidence[-MAX_FACTS:])
     return _RunSummary(frozenset(verdict.violated), verdict.why, evidence)

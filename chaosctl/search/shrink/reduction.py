@@ -116,7 +116,10 @@ class Reduction:
         self._lower(("duration",), MINIMUM_BY_KEY[("duration",)])
 
     def cut_tail(self) -> None:
-        """End the run sooner, without its later faults and operations. All that comes before stays the same."""
+        """Bisect for the shortest duration that still fails, and drop the faults and script steps after that time.
+
+        Everything before the new end stays the same.
+        """
         passing_s = 0.0
         while (middle_s := _midpoint(passing_s, self.smallest.duration, passing_s)) is not None:
             shorter = self.smallest
@@ -136,9 +139,10 @@ class Reduction:
         self.lowered |= changes
 
     def try_script(self, scripted: Experiment) -> bool:
-        """Accept `smallest` with a script in place of its random workload if it still fails, and return whether it did.
+        """Adopt `scripted` if it still fails, and return whether it does.
 
-        Later reductions can remove single operations from the script.
+        `scripted` is `smallest` with a script in place of its random workload. Later reductions can then remove single
+        operations from the script.
         """
         if not self._fails(scripted):
             return False
@@ -151,7 +155,8 @@ class Reduction:
         """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
         self._try_value((*fault, "every"), None)
         self._try_value((*fault, "count"), None)
-        if _value_at(self.smallest, (*fault, "match", "count")):  # It ends with its last message anyway.
+        # A fault with `match.count` ends after that many messages, so it may need no duration.
+        if _value_at(self.smallest, (*fault, "match", "count")):
             self._try_value((*fault, "duration"), None)
         for key in FAULT_COUNTS:
             self._lower(fault + key, minimum=1)
@@ -200,7 +205,10 @@ class Reduction:
                 passing = middle
 
     def _try_value(self, path: KeyPath, value: object, base: Experiment | None = None) -> bool:
-        """Set a key of `base` or `smallest` if the experiment then still fails, and return whether it did."""
+        """Set the key at `path`, and keep the change if the experiment still fails. Return whether it was kept.
+
+        The change is made to `base` if that is given, and otherwise to `smallest`.
+        """
         before = _value_at(self.smallest, path)
         if before is None or before == value:
             return False

@@ -1,7 +1,8 @@
 """The *pilot*: one simulation before a swarm, which shows how fast a protocol reacts and which steps it has.
 
 A fault must outlast the protocol's timeouts, but these may be constants in its code. So the pilot isolates the leader,
-and measures how long the others take to replace it.
+and measures how long the others take to replace it. That time is the protocol's *pace*. If no node takes over, the pace
+is the median of the timeouts in the pattern's options.
 """
 
 from functools import lru_cache
@@ -21,7 +22,7 @@ from chaosctl.runner.subjects import subject_of
 from chaosctl.support.units import NS_PER_S
 
 DEFAULT_PACE_S = 0.15
-"""For a pattern that has neither a takeover nor a timeout among its options."""
+"""The pace that we assume if no node took over, and the pattern has no suitable timeout among its options."""
 
 MIN_PACE_S = 0.05
 
@@ -29,7 +30,7 @@ PARTITIONS = 3
 
 MAX_RATE = 10
 MAX_REQUESTS_PER_PARTITION = 20
-"""A slow protocol has long partitions, so it gets fewer requests per second."""
+"""Limits the pilot's load. A slow protocol has long partitions, so it gets fewer requests per second."""
 
 
 class Pilot(NamedTuple):
@@ -38,9 +39,11 @@ class Pilot(NamedTuple):
     pace_s: float
     """How long the protocol takes to act on a fault."""
     is_pace_measured: bool
+    """Whether the pace comes from takeovers in the pilot, and not from timeouts or the default."""
     points: dict[str, int]
     """How often the nodes together passed each point."""
     events: list[str]
+    """The names of the events that the nodes have reported."""
 
 
 @lru_cache(maxsize=64)
@@ -50,7 +53,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
     recovery_ms = round(1000 * subject.default_grace_s)
     leader_event, _ = subject.leader_events()
     target = "leader" if leader_event else "random"
-    # Each partition lasts as long as the pattern needs to recover, after half that time without one.
+    # Each partition lasts as long as the pattern needs to recover. Before it, the network is healthy for half as long.
     times = {"at": f"{recovery_ms // 2}ms", "every": f"{3 * recovery_ms // 2}ms", "duration": f"{recovery_ms}ms"}
     faults = [{"kind": "partition", "shape": "isolate", "target": target, **times}] if len(subject.nodes) > 1 else []
     duration = f"{PARTITIONS * 3 * recovery_ms // 2}ms"
@@ -77,7 +80,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
 
 
 def _takeovers_s(recording: Recording) -> list[float]:
-    """Return the time until a new leader, for each partition that had one."""
+    """Return how long it took until a node became the leader, for each partition during which that happened."""
     times_s = []
     for fault in Phases.of(recording).faults:
         starts_ns = [term.start_ns for term in terms_of(recording) if fault.start_ns < term.start_ns < fault.end_ns]

@@ -14,8 +14,13 @@
     counterexample.py   a violation, shortened and written as an ordinary run
     document.py         the verdict, and what it does not cover
 
-Only bounds that the file names can pass, as in TLC. Without them, this is a search for bugs whose bounds grow until the
+The *bounds* say how many timers, crashes, duplicates and slow syncs a run may have. As in the model checker TLC, the
+verdict can be `pass` only if the file names the bounds. Otherwise this is a search for bugs whose bounds grow until the
 time is over. How far it gets then depends on the machine, so it ends in `fail` or `unknown`.
+
+The search works on a *model* of the nodes, which leaves out message IDs, true time and chance. So we repeat each
+violation on *live* nodes, which leave out nothing, and an *audit* tests that the model has missed no state. Meanwhile,
+other cores may run *seeds*, which are the random simulations of `explore`.
 
 This module lets the searches take turns. A turn of the exhaustive search is an amount of work and not of time, so a
 faster machine finds the same things in the same order. Only whether a seed fails first depends on the machine.
@@ -47,34 +52,46 @@ from chaosctl.support import garbage_collector
 from chaosctl.support.text import as_sentence
 
 TURNS_PER_ROUND = 5
-"""What one exhaustive search gets at a time. A worker that has finished its seeds is idle until the round ends."""
+"""How many turns one exhaustive search gets in a *round*, after which the seeds get their turn.
+
+A round must be short, because a worker that has finished its seeds is idle until the round ends.
+"""
 
 HEAD_START_ROUNDS = 100
-"""The seeds begin after these, because starting their workers takes longer than a small search."""
+"""The seeds begin only after this many rounds, because starting their workers takes longer than a small search."""
 
 RANDOM_RUNS = 200
 
 MAX_EXHAUSTIVE_OPERATIONS = 3
 """How many operations of a workload's own script are searched: two writes and a read.
 
-Each smaller number has growing bounds too, and a share of the time, because it gets to more timers and crashes.
+We also search with each smaller number of operations, side by side. A search with fewer operations has fewer states, so
+its bounds grow to more timers and crashes in the same time.
 """
 
 MAX_FRUITLESS_TIMERS = 6
-"""A search ends if no check compares anything even with this many timers. It lacks operations, such as a read."""
+"""We give up a search whose checks have nothing to compare even with this many timers.
+
+What such a search lacks is an operation, such as a read, so more timers would not help.
+"""
 
 AUDITS_PER_NODE = 10
 SEEDS_TO_CONFIRM = 30
-"""The model has fixed the random draws. Live nodes get this many seeds to draw numbers that lead the same way."""
+"""With how many random seeds we try to repeat a violation on live nodes.
+
+The model gives each random draw a fixed value, so live nodes may need several tries to take the same path.
+"""
 
 MAX_UNCONFIRMED = 10
+"""The exhaustive search is given up after this many violations that live nodes did not repeat."""
 MAX_COUNTEREXAMPLES = 20
-"""How many are shortened. One is not enough, because each shrinks only to a local minimum."""
+"""How many counterexamples of each score we shorten. One is not enough, as each shrinks only to a local minimum."""
 
 ROUNDS_FOR_A_SHORTER_ONE = 600
-"""After a first counterexample or a failed seed, the exhaustive search goes on for this long."""
+"""After a counterexample or a failed seed, the exhaustive search looks for a shorter run for this many rounds."""
 
 SHRINK_OVERTIME_S = 10.0
+"""For how long after the deadline we may go on shortening a counterexample."""
 
 
 class Finished(NamedTuple):
@@ -84,6 +101,7 @@ class Finished(NamedTuple):
     bounds: Bounds
     states: int
     compared: frozenset[str]
+    """The names of the checks that had something to compare in at least one run."""
 
 
 class Verification:
@@ -91,7 +109,7 @@ class Verification:
 
     Raises BadInput as `BoundedSystem` does.
 
-    It keeps `workers` cores busy, unless the file names bounds. With None, it runs no seeds.
+    `workers` is the number of cores to keep busy. If it is None, or if the file names bounds, no seeds are run.
     """
 
     def __init__(self, plan: Plan, workers: int | None = None) -> None:
@@ -100,10 +118,10 @@ class Verification:
         self.judge = Judge(self.scope)
         self.model = StateSpace(self.scope)
         self.finished: dict[int, Finished] = {}
-        """The largest bounds that are finished, by the number of operations."""
+        """For each number of operations, the finished search with the largest bounds."""
         self.counterexample: JudgedRun | None = None
         self.doubt = ""
-        """Why the exhaustive search cannot be trusted for this pattern."""
+        """Why the exhaustive search cannot be trusted for this pattern, or "" if it can."""
         self.seeds = Seeds(plan.experiment, workers) if workers and not self.scope.has_named_bounds else None
         self.is_memory_full = False
         self.is_interrupted = False
@@ -202,6 +220,7 @@ class Verification:
     # The exhaustive search.
 
     def _advance_exhaustive_search(self) -> None:
+        """Give the next search its turns. If it cannot go on, see whether a shared variable is the cause."""
         work = self._exhaustive_work.popleft()
         try:
             if _advance(work, TURNS_PER_ROUND):
@@ -214,7 +233,11 @@ class Verification:
                 self._give_up(str(cause))
 
     def _grow(self, operations: int) -> Work[None]:
-        """Search with larger and larger bounds."""
+        """Search the runs of this many operations again and again, with larger bounds each time.
+
+        After each search we audit the model, and note the bounds as finished if nothing was violated. We then raise the
+        lowest bound, or the bound on timers if no check has had anything to compare yet.
+        """
         scope = self.scope
         bounds: Bounds | None = Bounds()
         while bounds is not None:
@@ -225,7 +248,9 @@ class Verification:
             self.model.shared_variables.require_unchanged()
             is_last = scope.has_named_bounds and bounds == scope.limits
             if is_last and (self.model.draws_numbers or self.judge.message_readers):
-                # Before the bounds count as finished, or a slow machine would pass what these runs fail on a fast one.
+                # Random runs test what the model lacks: real random numbers, and the message log. They must come before
+                # the bounds count as finished. Otherwise a slow machine could run out of time here, and pass a pattern
+                # that fails on a fast machine.
                 yield from self._try_random_runs()
             if not search.violated:
                 self.finished[operations] = Finished(operations, bounds, search.state_count, frozenset(search.passed))
@@ -242,7 +267,7 @@ class Verification:
             bounds = bounds._replace(timers=bounds.timers + 1)
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
-        """Return a search that has ended. It starts again whenever a check asks for a further kind of event."""
+        """Run one exhaustive search to its end, and return it. We start over whenever the `Memo` becomes stale."""
         while True:
             if self._memo.is_stale:
                 self._memo = Memo(self.model, self.judge)
@@ -281,7 +306,8 @@ class Verification:
                 self._offer(JudgedRun(run.seed, run.steps, violated), violated)
             yield
 
-    # The counterexample. The best one violates most of the checks in `expect.violates`, and then is the shortest.
+    # Choosing the counterexample. We prefer the run that violates the most checks in `expect.violates`, and among
+    # equals the shortest.
 
     def _score(self, violated: frozenset[str]) -> int:
         """Return 0 without a violation, and otherwise 1 plus the number of expected checks that are violated."""

@@ -1,4 +1,8 @@
-"""Makes an ordinary run out of a violation: repeats it on live nodes, shortens it, and writes its folder."""
+"""Makes an ordinary run out of a violation: repeats it on live nodes, shortens it, and writes its folder.
+
+The search finds a violation in its model of the nodes (`model.py`), as a path of numbered inputs. `steps_of` translates
+that path into `Step`s, such as "n2 receives this message", which unchanged, *live* nodes can take (`live.py`).
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -24,7 +28,7 @@ from chaosctl.search.verify.observations import Judge
 from chaosctl.search.verify.scope import BoundedSystem
 
 MAX_STEPS_FOR_PAIRS = 30
-"""Leaving out each pair of steps takes a number of runs that grows with the square of the length."""
+"""Up to this length, shrinking also tries to leave out any two steps. That takes a quadratic number of runs."""
 
 
 class JudgedRun(NamedTuple):
@@ -36,7 +40,7 @@ class JudgedRun(NamedTuple):
 
     @property
     def size(self) -> tuple[int, int]:
-        """The number of steps, and then that of those which end in a sync or at a point."""
+        """What shrinking minimizes: first the number of steps, then how many have a slow sync or a crash at a point."""
         return len(self.steps), sum(step.syncs is not None or bool(step.crash_at) for step in self.steps)
 
 
@@ -47,9 +51,16 @@ def judged_run(scope: BoundedSystem, judge: Judge, seed: int, steps: Sequence[St
 
 
 def steps_of(model: StateSpace, path: Trace) -> list[Step]:
-    """Return the steps with which live nodes follow a path through the model."""
+    """Return the steps with which live nodes follow a path through the model.
+
+    Most inputs of the model (see `model.Input`) become one step each. Two kinds are merged into the step before them: a
+    sync that finishes at once, and a point at which a crash cuts that step off.
+
+    We also follow which messages are sent. The model gives equal messages one number, but a step must say which of the
+    copies arrives.
+    """
     copies: Counter[Step] = Counter()
-    deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # Equal messages are only one in the model.
+    deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # By message number, a step per copy.
     arrivals: Counter[int] = Counter()
 
     def note_sent(messages: Sequence[int]) -> None:
@@ -62,12 +73,12 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
         state = first_state
         passed: list[str] = []  # The points of the last step.
         for position, (taken, following) in enumerate(with_following(inputs)):
-            if taken <= FIRST_POINT:  # It was handled with the input before it.
+            if taken <= FIRST_POINT:  # A crash point, which we have handled with the input before it.
                 continue
             syncs = 0
             if taken >= 0:  # A message.
                 arrivals[taken] += 1
-                # Each arrival takes the next of the equal messages. Any further one duplicates the last.
+                # Each arrival takes the next of the equal messages. Any further arrival duplicates the last copy.
                 nth_copy = min(arrivals[taken], len(deliveries[taken])) - 1
                 step = deliveries[taken][nth_copy]
             elif taken == RESTART:
@@ -102,7 +113,11 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
 def shrinking(
     run: JudgedRun, play: Callable[[int, list[Step]], JudgedRun], is_as_bad: Callable[[JudgedRun], bool]
 ) -> Iterator[JudgedRun]:
-    """Yield the smallest counterexample so far after each attempt, until no step or pair can be left out."""
+    """Shorten a counterexample, and yield the smallest run so far after each attempt, so that the caller can stop.
+
+    We leave out chunks of steps, and try `_finer_changes` once that no longer helps. A smaller run is kept if it
+    `is_as_bad` as the original.
+    """
     size_before = None
     while run.size != size_before:
         size_before = run.size
@@ -126,7 +141,10 @@ def shrinking(
 
 
 def gap_in(scope: BoundedSystem, found: JudgedRun) -> Step | None:
-    """Return the step that would have delivered the first message which an ordered link has skipped, if one has."""
+    """Find the first message that an ordered link has skipped, and return the step that would have delivered it.
+
+    A message was skipped if it never arrived, but a later message on its link did. Returns None if there is none.
+    """
     if not scope.has_ordered_links:
         return None
     run = LiveRun(scope, found.seed)
@@ -156,7 +174,7 @@ def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: P
 
 
 def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
-    """Yield the steps without one slow sync or crash at a point, and then without each pair of steps."""
+    """Yield simpler runs: first with one slow sync or crash at a point undone, then with two steps removed."""
     for number, step in enumerate(steps):
         if step.syncs is not None or step.crash_at:
             yield [*steps[:number], msgspec.structs.replace(step, syncs=None, crash_at=""), *steps[number + 1 :]]

@@ -1,4 +1,14 @@
-"""The verdict of `verify`, with all that a reader needs to know how far it holds."""
+"""The verdict of `verify`, with all that a reader needs to know how far it holds.
+
+`verify` runs up to two searches side by side, and this module merges their results into one verdict:
+
+- The *exhaustive search* tries every run within some *bounds*, such as two operations and one crash. It reports a bug
+  as a *counterexample*, which is a short list of steps. Bounds are *finished* once all their runs showed no violation.
+- The *swarm* simulates random runs, one for each seed. It reports a bug as a failed seed.
+
+Either search can make the verdict "fail". A "pass" requires that the experiment's file names bounds in `[verify]`, and
+that the exhaustive search finishes them. Everything else is "unknown".
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -45,45 +55,52 @@ class _Conclusion(NamedTuple):
     def unknown(cls, why: str, expected: Verdict, violation: Violation | None = None, table: str = "") -> "_Conclusion":
         return cls(Verdict.UNKNOWN, why, exit_code_for(Verdict.UNKNOWN, expected), violation, table)
 
-    def with_failed_seed(self, seed: SeedResult) -> "_Conclusion":
-        """Return the conclusion if a seed of the swarm has failed as well.
+    def with_swarm_failure(self, failure: SeedResult) -> "_Conclusion":
+        """Return this conclusion of the exhaustive search, merged with a failed run of the swarm.
 
-        The few steps of a counterexample are easier to read, so they stay unless only the seed is as expected.
+        If both searches have found a bug, the counterexample is preferred, because its few steps are easier to read.
+        But a file may expect a certain violation. If only the swarm has found that violation, the swarm is preferred.
         """
-        is_only_seed_expected = seed.as_expected and self.exit_code is not ExitCode.PASSED
-        if self.verdict is Verdict.FAIL and not is_only_seed_expected:
+        has_counterexample = self.verdict is Verdict.FAIL
+        is_as_expected = self.exit_code is ExitCode.PASSED
+        if has_counterexample and is_as_expected:
             return self
-        why = f"Seed {seed.seed} of the swarm violates {', '.join(seed.violated)}."
-        exit_code = ExitCode.PASSED if seed.as_expected else ExitCode.REGRESSED
+        if has_counterexample and not failure.as_expected:
+            return self
+        why = f"Seed {failure.seed} of the swarm violates {', '.join(failure.violated)}."
+        exit_code = ExitCode.PASSED if failure.as_expected else ExitCode.REGRESSED
         return _Conclusion(Verdict.FAIL, why, exit_code, self.violation)
 
 
 def conclude(search: Verification, results: Path) -> VerifyDocument:
-    """Return the result of a search that has ended, and write its failed runs below `results`."""
+    """Return the merged result of both searches, and write their failed runs below `results`."""
     scope = search.scope
     experiment = scope.plan.experiment
     expected = Verdict(experiment.expect.verdict)
     finished = _reported_bounds(search)
     compared = _compared_checks(search, finished)
 
-    found = search.counterexample
+    counterexample = search.counterexample
     swarm = None
-    seed = None
+    swarm_failure = None
     if search.seeds:
-        seed = search.seeds.failure
+        swarm_failure = search.seeds.failure
         search.seeds.sweep.is_interrupted = search.is_interrupted
         swarm = as_document(search.seeds.sweep, keep_failures(search.seeds.sweep, results))
-    if seed and found and why_not_blamed(scope, found):
-        found = None  # It proves no bug, and would read as if it explained the seed.
 
-    if found is None:
+    # A counterexample proves no bug if it needs a fault that the pattern does not claim to tolerate. Beside a failure
+    # of the swarm it is dropped, because a reader would take it for the explanation of that failure.
+    if swarm_failure and counterexample and why_not_blamed(scope, counterexample):
+        counterexample = None
+
+    if counterexample is None:
         conclusion = _without_counterexample(search, finished, compared, expected)
         invariants = [name for name in compared if name in scope.pattern.invariants_by_name]
     else:
-        conclusion = _record_counterexample(scope, found, results, expected)
+        conclusion = _record_counterexample(scope, counterexample, results, expected)
         invariants = []
-    if seed:
-        conclusion = conclusion.with_failed_seed(seed)
+    if swarm_failure:
+        conclusion = conclusion.with_swarm_failure(swarm_failure)
 
     return VerifyDocument(
         schema=SCHEMA_VERSION,
@@ -104,7 +121,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         swarm=swarm,
         compared=[name for name in compared if name not in scope.pattern.invariants_by_name],
         invariants=invariants,
-        undecided=_undecided_checks(search, compared, found),
+        undecided=_undecided_checks(search, compared, counterexample),
         held_fixed=list(_held_fixed(search)),
         wall_s=search.wall_s,
     )
@@ -115,7 +132,8 @@ def _reported_bounds(search: Verification) -> list[Finished]:
     if search.doubt:
         return []
     finished = sorted(search.finished.values())
-    # Large bounds within which no check compared anything would only flatter the others.
+    # Bounds show nothing if none of the pattern's checks had anything to compare within them. Listing such bounds
+    # would make the search look more thorough than it was.
     meaningful = [each for each in finished if each.compared & search.scope.own_checks]
     return meaningful or finished
 
@@ -125,7 +143,7 @@ def _compared_checks(search: Verification, finished: list[Finished]) -> list[str
     compared = []
     for name in search.judge.checks:
         if name in search.judge.message_readers:
-            continue  # It may read the message log in only some runs. The exhaustive search has not judged those.
+            continue  # The exhaustive search has no message log, so it could not judge the runs that need the log.
         if any(name in each.compared for each in finished):
             compared.append(name)
     return compared
@@ -143,7 +161,7 @@ def _without_counterexample(
     passing = _best_passing_bounds(scope, finished, compared)
     if why := _why_no_pass(search, passing, compared):
         table = _as_table(scope, passing) if passing else ""
-        return _Conclusion.unknown(why, expected, table=table)
+        return _Conclusion.unknown(_with_search_extent(why, search, passing), expected, table=table)
 
     assert passing is not None, "a pass has bounds"
     why = "No violation within these bounds."
@@ -189,13 +207,20 @@ def _as_row(finished: Finished) -> FinishedBounds:
 
 def _as_table(scope: BoundedSystem, finished: Finished) -> str:
     """Return the TOML that names these bounds, with the other keys that the file has in `[verify]`."""
-    # To name duplicates is to allow them between nodes too, which this search may not have tried.
-    bounds = finished.bounds if scope.may_duplicate(scope.nodes[0]) else finished.bounds._replace(duplicates=0)
+    bounds = finished.bounds
+    if not _may_duplicate_between_nodes(scope):
+        # This search has duplicated only the requests of clients, if anything. Duplicates in `[verify]` would apply to
+        # the messages of nodes too, so the table would claim more than was searched.
+        bounds = bounds._replace(duplicates=0)
     return dump_tables({"verify": as_written(scope.table) | {"operations": finished.operations, **bounds._asdict()}})
 
 
 def _best_passing_bounds(scope: BoundedSystem, finished: list[Finished], compared: list[str]) -> Finished | None:
-    """Return the bounds that leave out the least, of those that pass if the file names them. None if none would."""
+    """Return the best finished bounds that would pass if the file named them, or None if there are no such bounds.
+
+    Bounds would pass if they exercise one of the pattern's own checks, and every check that is expected to fail. The
+    best bounds leave out the fewest usual causes of bugs, and then have the most operations.
+    """
     must_fail = set(scope.plan.experiment.expect.violates)
     passing = []
     for bounds in finished:
@@ -242,30 +267,41 @@ def _why_search_is_in_doubt(search: Verification) -> str:
 
 
 def _why_no_pass(search: Verification, passing: Finished | None, compared: list[str]) -> str:
-    """Return how much was searched without finding a bug, and why that is no pass. Return "" if it is one."""
+    """Return why a search that has found no bug still does not pass, or "" if it passes."""
     scope = search.scope
     undecided = [name for name in scope.plan.experiment.expect.violates if name not in compared]
-    if not search.finished:
-        why = f"The search did not finish even the smallest bounds. {_what_ended(search)}"
-    elif scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
-        why = f"The search did not finish the bounds in [verify]. {_what_ended(search)}"
-    elif scope.own_checks.isdisjoint(search.judge.checks):
-        why = (
+    if why := _why_unfinished(search):
+        return why
+    if scope.own_checks.isdisjoint(search.judge.checks):
+        return (
             "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
             "Use `chaosctl explore`."
         )
-    elif undecided:
-        why = f"{undecided[0]} should fail, but it {_why_undecided(search, undecided[0])}."
-    elif passing is None:
+    if undecided:
+        return f"{undecided[0]} should fail, but it {_why_undecided(search, undecided[0])}."
+    if passing is None:
         advice = "Allow more time or more timers, or use `chaosctl explore`."
-        why = f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
-    elif scope.has_named_bounds:
-        return ""
-    else:
-        why = "That is no pass, because the file names no bounds, and a longer search may still find a bug."
+        return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
+    if not scope.has_named_bounds:
+        return "That is no pass, because the file names no bounds, and a longer search may still find a bug."
+    return ""
+
+
+def _why_unfinished(search: Verification) -> str:
+    """Return which bounds the search should have finished and did not, or "" if it got far enough."""
+    scope = search.scope
+    if not search.finished:
+        return f"The search did not finish even the smallest bounds. {_what_ended(search)}"
+    if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
+        return f"The search did not finish the bounds in [verify]. {_what_ended(search)}"
+    return ""
+
+
+def _with_search_extent(why: str, search: Verification, passing: Finished | None) -> str:
+    """Return the reason `why`, together with how much was searched and what the best bounds have left out."""
     if search.finished:
         best = passing or max(search.finished.values())
-        if left_out := _left_out(scope, best):
+        if left_out := _left_out(search.scope, best):
             why += f" The best bounds that it has finished allow {' and '.join(left_out)}."
 
     work = f"{search.state_count:,} {plural(search.state_count, 'state')}"
@@ -322,7 +358,7 @@ def _held_fixed(search: Verification) -> Iterator[str]:
         yield 'Each request of a client arrived once, because `Pattern.tolerates` lacks "duplicate-request".'
     if scope.has_ordered_links:
         yield from _held_fixed_by_order(scope)
-    elif not scope.may_duplicate(scope.nodes[0]):
+    elif not _may_duplicate_between_nodes(scope):
         yield 'No node received two equal messages from another, because `Pattern.tolerates` lacks "duplicate".'
     else:
         yield "A message that equals an earlier one counted as a duplicate, even if its node had sent both."
@@ -341,9 +377,14 @@ def _held_fixed_by_order(scope: BoundedSystem) -> Iterator[str]:
     yield "Reordering was not tried, because the links keep their order (network.ordered)."
     if not scope.may_lose:
         yield 'A link skipped messages only after a crash, because `Pattern.tolerates` lacks "loss" and "partition".'
-    if not scope.may_duplicate(scope.nodes[0]):
+    if not _may_duplicate_between_nodes(scope):
         yield 'No message of a node arrived twice, because `Pattern.tolerates` lacks "duplicate".'
     yield "Each resend or repeated answer was a new message, so its timer or duplicate counted towards the bounds."
+
+
+def _may_duplicate_between_nodes(scope: BoundedSystem) -> bool:
+    any_node = scope.nodes[0]  # The same rule holds for all nodes. Only clients have a rule of their own.
+    return scope.may_duplicate(any_node)
 
 
 def _request_text(request: ClientRequest) -> str:

@@ -1,11 +1,18 @@
-"""Visits every run of a `StateSpace` within some bounds, and has each distinct one judged.
+"""Visits every run of a `StateSpace` within some bounds, and runs the checks on each distinct run.
 
 As in Lamport's specification of Paxos, the network is the set of all messages that were ever sent. Each of them may
-arrive at any later time, or never, which covers loss, delay and reordering. A step of one node therefore never
-prevents a step of another, and three reductions follow from that. None of them loses anything that a check could read.
-They also hold if links keep their order, because that order is a part of the nodes' states (order.py).
+arrive at any later time, or never, which covers loss, delay and reordering. A set of messages is stored as an integer,
+with one bit for each message.
 
-1. A transition is *silent* if it sends nothing new, and no check reads of it, as when a proposer counts its first
+In a *transition*, one node handles one input. It may send messages, and cause *observations*, which are what a check
+can read, such as an event or an answer. Its *cost* is what it uses of the bounds, such as one timer, and the *budget*
+is what is left of them.
+
+On this network, a transition of one node never prevents a transition of another, and three reductions follow from that.
+None of them loses anything that a check could read. They also hold if links keep their order, because that order is a
+part of the nodes' states (order.py).
+
+1. A transition is *silent* if it sends nothing new, and has no observations, as when a proposer counts its first
    promise. No other node can tell when it happened. So the search takes only *moves*: any silent transitions of one
    node, followed by a visible one. This is a partial-order reduction.
 2. A node may make the same move in several ways, such as with the promises of n3 and n4, or with those of n4 and n5.
@@ -15,8 +22,9 @@ They also hold if links keep their order, because that order is a part of the no
 3. If a node can send something and remain as it is, as with a refusal, that is the only move taken from there. More
    messages only allow more. For the same reason, a timer never fires if it would only end a task with nothing to do.
 
-Each move adds a message or an observation. So the search goes through the states by the number of those, and can forget
-each level when it is done (the sweep-line method). The first violation that it meets is among the smallest.
+The *level* of a state is its number of messages and observations, and each move raises it. So the search goes through
+the states level by level, and can forget each level when it is done (the sweep-line method). The first violation that
+it meets is among the smallest.
 """
 
 from collections import defaultdict
@@ -49,7 +57,10 @@ Work = Generator[None, None, T]
 CANDIDATES_PER_TURN = 100
 
 Cost = int
-"""An amount of each of the four `Bounds`, one in each byte, so that one operation adds or compares all four."""
+"""Four counts in one integer, a byte for each of the `Bounds`. For example, `2 * TIMER + CRASH` is 0x0102.
+
+This lets a single operation add or compare all four counts.
+"""
 
 TIMER = 1
 CRASH = 1 << 8
@@ -61,7 +72,10 @@ _HIGH_BITS = 0x80808080
 
 
 def _fits(cost: Cost, budget: Cost) -> bool:
-    """Return whether no part of the cost exceeds that of the budget, in which case no byte borrows its high bit."""
+    """Return whether each of the four counts in `cost` is at most the same count in `budget`.
+
+    We set the high bit of each byte of the budget, and subtract. A byte loses that bit only if its cost is too high.
+    """
     return ((budget | _HIGH_BITS) - cost) & _HIGH_BITS == _HIGH_BITS
 
 
@@ -73,6 +87,7 @@ class Transition(NamedTuple):
     """The bit of the message that arrives, or 0."""
     after: NodeState
     sent: int
+    """The set of messages that the node sends."""
     observations: tuple[NodeObservation, ...]
     cost: Cost
 
@@ -80,22 +95,25 @@ class Transition(NamedTuple):
 Candidate = tuple[NodeState, int, Cost]
 """A state that a node may be in, the messages on which it has acted, and its *debt*.
 
-The debt is what the way there has cost beyond the cheapest way to make the same moves. It is paid with the next move.
+A move takes from the budget only the cost of the cheapest way to make it. If the node reached this candidate in a more
+expensive way, such as with one more timer, the difference is its debt. The debt is added to the cost of the next move
+that starts from this candidate.
 """
 
 Effect = tuple[int, tuple[NodeObservation, ...]]
 """What others can see of a move: the new messages, and the observations."""
 
 History = tuple[int, ...]
-"""All that the checks can tell about a run. It has a part for each `Timing`, with what the checks of that timing read.
+"""All that the checks can tell about a run, as `(moves, global_order, *node_orders)`.
 
-First is the set of the moves' observations, as bits. Then comes the number of a sequence across nodes, and one for the
-sequence of each node.
+Checks differ in how much of the order they need (`Timing`), and each part serves one kind of check. `moves` has a bit
+for the observations of each move, in no order. `global_order` stands for the sequence of observations across all nodes,
+and each of `node_orders` for the sequence at one node. `Memo` gives each distinct sequence a number.
 """
 
 
 class TransitionGroup(NamedTuple):
-    """All ways in which a node can have one effect at one price, as the states that it may then be in."""
+    """A *move*: all ways in which a node can have one effect at one cost. `candidates` are the states they lead to."""
 
     effect: Effect
     cost: Cost
@@ -108,9 +126,11 @@ class State(NamedTuple):
     sent: int
     history: History
     candidates: tuple[frozenset[Candidate], ...]
+    """For each node, the set of its candidates."""
     budget: Cost
     before: "State | None" = None
     mover: int = 0
+    """The index of the node whose move has led here from `before`."""
     effect: Effect = (0, ())
 
     def covers(self, other: "State") -> bool:
@@ -122,13 +142,15 @@ Trace = list[tuple[NodeState, tuple[Input, ...]]]
 """The transitions of one run, each as the state of its node before, and the inputs."""
 
 _Links = dict[Candidate, tuple[Candidate, Transition] | None]
-"""How each candidate was reached; None for one that the node was in already."""
+"""For each candidate, the previous candidate and the transition from there. None if the node began in it."""
 
 
 class Memo:
-    """What searches with different bounds share.
+    """Caches the transitions of nodes and the verdicts of checks, which searches with different bounds can share.
 
-    It is valid as long as the checks ask for no further kind of event, and no further node reads its clock.
+    It becomes *stale* when a check reads a kind of event that it has not read before, because a silent transition may
+    then be visible. It also becomes stale when a node first reads its clock, because the model then starts that node
+    anew.
     """
 
     def __init__(self, model: StateSpace, judge: Judge) -> None:
@@ -165,7 +187,11 @@ class Memo:
             repetition += 1
 
     def transitions(self, state: NodeState, inbox: int, budget: Cost) -> Work[list[Transition]]:
-        """Return all that a node can do with these messages. The list may have more, for other messages or budgets."""
+        """Return the transitions that a node can take in this state, with the messages in `inbox` and this budget.
+
+        The list is shared between calls, so it may also have transitions that need other messages or a larger budget.
+        The caller must skip them.
+        """
         budget &= _CRASH_AND_SLOW_SYNC_BYTES  # Only these two decide which code must run.
         key = state, budget
         if key not in self._transitions:
@@ -194,11 +220,14 @@ class Memo:
         return next(self._endings(nothing_yet, RESTART, budget=0))
 
     def _number_of(self, before: int, node: int, observation: NodeObservation) -> int:
-        """Return the number of the sequence that consists of the one `before`, and then this observation."""
+        """Return the number of the sequence that extends the sequence number `before` by this observation."""
         return self._sequences.setdefault((before, node, observation), len(self._sequences) + 1)
 
     def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
-        """Yield the transitions that begin with an input, except for one that does nothing at all."""
+        """Yield the transitions that begin with the input `taken`, leaving out any that do nothing at all.
+
+        A timer counts against the bounds only if it changes the node or causes an observation, so a resend is free.
+        """
         is_message = taken >= 0
         if is_message and not state.order.may_arrive(self.model.messages[taken].position):
             return
@@ -215,7 +244,11 @@ class Memo:
                 yield transition
 
     def _endings(self, so_far: Transition, taken: Input, budget: Cost) -> Iterator[Transition]:
-        """Apply an input, which a crash may cut off. A sync that it starts may be quick, slow, or cut off too."""
+        """Apply an input after `so_far`, and yield each way in which the transition can end within the budget.
+
+        A crash may cut the node's reaction off at one of its points. If the reaction starts a sync, there are three
+        more cases: the sync finishes at once, it is slow and outlasts the transition, or the node crashes during it.
+        """
         check_sync_count(so_far.after.node, so_far.inputs.count(SYNC))
         reaction = self.model.react(so_far.after, taken)
         after = reaction.after
@@ -234,10 +267,13 @@ class Memo:
             yield from self._endings(done._replace(cost=done.cost + CRASH), RESTART, budget)
 
     def _cut_off(self, so_far: Transition, taken: Input, done: Transition) -> Iterator[Transition]:
-        """Yield the parts of a reaction that a crash at one of its points leaves, unless a later crash covers them.
+        """Yield what a node has done if it crashes at a point within its reaction. `done` is the whole reaction.
 
-        A message that was never sent is as good as a lost one. So only the last point before an observation matters.
-        The disk is as after the whole reaction, because only the end of a sync changes it, and that comes first.
+        We need not try every point. A message that was never sent is as good as a lost message, so a later crash with
+        the same observations covers an earlier crash. Only the last point before each observation matters.
+
+        At each point, the disk is the same as after the whole reaction. Only the end of a sync changes the disk, and
+        that happens at the very start of a reaction.
         """
         reaction = self.model.react(so_far.after, taken)
         later_count = len(done.observations)
@@ -328,9 +364,11 @@ class ExhaustiveSearch:
         return State(sent, history, candidates, budget=int.from_bytes(bytes(self.bounds), "little"))
 
     def _add(self, level: int, state: State) -> None:
-        """Queue a state unless a known one covers it, and drop the known ones that it covers."""
+        """Queue a state unless a known state covers it, and drop the known states that it covers."""
         key: tuple[object, ...] = state.sent, state.history
-        if not self._reduces:  # As for other model checkers, states that differ in the order of a set count as one.
+        # Without reductions, we count states as other model checkers do: by the state of each node, ignoring the order
+        # in which its sets iterate.
+        if not self._reduces:
             for [(node_state, _, _)] in state.candidates:  # Without reductions, each node has only one candidate.
                 key += (node_state.key[:VALUE_BYTES],)
         uncovered = self._levels[level].setdefault(key, [])
@@ -357,7 +395,7 @@ class ExhaustiveSearch:
         return [self._after(state, node, move) for node, move in moves]
 
     def _situation(self, state: State, node: int) -> tuple[frozenset[Candidate], int, Cost]:
-        """Return all that decides what a node can do."""
+        """Return a cache key with all that decides a node's moves: its candidates, its messages, and the budget."""
         name = self._nodes[node]
         own_messages = self._model.inboxes[name] | self._model.outboxes[name]
         return state.candidates[node], state.sent & own_messages, state.budget
@@ -386,7 +424,11 @@ class ExhaustiveSearch:
         return moves
 
     def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
-        """Return the candidates that a node can reach silently, and those after one visible transition: reduction 1."""
+        """Follow all silent transitions of a node, up to the first visible transition on each path: reduction 1.
+
+        Returns the candidates that the node can reach silently and, for each effect, the candidates in which a visible
+        transition with that effect ends.
+        """
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
         unsent = ~state.sent
         queue = sorted(state.candidates[node], key=_simplest_first)
@@ -416,7 +458,11 @@ class ExhaustiveSearch:
     def _take(
         self, candidate: Candidate, transition: Transition
     ) -> tuple[Candidate | None, tuple[NodeObservation, ...]]:
-        """Return the candidate after a transition, or None if its message cannot arrive again, and the observations."""
+        """Return the candidate that a transition leads to, and the transition's observations.
+
+        Acting on a message for a second time costs a `DUPLICATE`. If the network never duplicates that message, the
+        transition is impossible, and the candidate is None.
+        """
         before, received, debt = candidate
         inputs, message, after, _, observations, cost = transition
         arrives_once = self._model.arrives_once
@@ -434,7 +480,7 @@ class ExhaustiveSearch:
         return (after, received, debt + cost), observations
 
     def _violated_in(self, state: State) -> Work[frozenset[str]]:
-        """Return the violated checks. The checks run only if the history is new in the eyes of some of them."""
+        """Return the violated checks. Verdicts are cached by the part of the `History` that each kind of check sees."""
         memo = self._memo
         moves = state.history[0]
         global_order = state.history[1:2]  # As a tuple, so that it never equals the key for a set of moves.
@@ -462,7 +508,7 @@ class ExhaustiveSearch:
         return self._memo.judge.judge(log.finish(), has_messages=False)
 
     def _path_to(self, last: State) -> Work[Trace]:
-        """Choose one candidate of each node, and follow them back through the moves."""
+        """Return a run that leads to this state. We choose a candidate of each node, and follow them back in time."""
         chosen = [min(candidates, key=_simplest_first) for candidates in last.candidates]
         backwards: Trace = []
         for state, before in _way_back(last):

@@ -5,6 +5,10 @@ Two states that differ must never get one fingerprint, because the search would 
 content we cannot see is an error. The other mistake is harmless: equal states with two fingerprints only cost time.
 
 Variables of modules and classes belong to no node. `SharedVariables` notices when a pattern changes one.
+
+To make a fingerprint, `_describe` flattens the objects into a list of plain values, called *words*, which we hash. For
+example, `[1, "a"]` gives a tag for the type `list`, then 1, "a", and an end mark. `_rule_for` says what the *parts* of
+each type are.
 """
 
 import ctypes
@@ -65,15 +69,19 @@ KNOWN_BY_REPR = (
 KNOWN_BY_IDENTITY = (type, types.CodeType, types.ModuleType, types.MethodDescriptorType)
 
 WITH_UNORDERED_DICTS = (NodeStore, Tables, DuplicateFilter)
-"""No role can tell in which order their keys were added. In any other dict, that order is a part of the state."""
+"""Classes whose dicts we sort, because no role can tell in which order their keys were added.
+
+In any other dict, that order is a part of the state.
+"""
 
 LOG_VARIABLES = frozenset(value for value in vars(causes).values() if isinstance(value, ContextVar))
+"""The context variables that only serve the logs, and so are left out of a fingerprint."""
 
 IMMUTABLE_TYPE_FLAG = 1 << 8
 """Set in `__flags__` of the classes that are written in C, whose instances may have fields that Python cannot list."""
 
 VALUE_BYTES = 16
-"""A fingerprint begins with so many bytes that ignore the order of sets, and ends with as many for that order."""
+"""The length of each half of a fingerprint. The first half hashes the values, and the second the order of all sets."""
 
 
 class InvisibleState(CannotVerify):
@@ -85,7 +93,10 @@ class InvisibleState(CannotVerify):
         self._place = ""
 
     def note_holder(self, holder: object) -> None:
-        """Take the next object on the way back to the node, until one has an attribute or a function to name."""
+        """Note an object that holds the unreadable value, even indirectly, so that the error can say where it is.
+
+        This is called for each holder from the inside out. The first attribute or coroutine on the way names the place.
+        """
         if self._place:
             return
         if isinstance(holder, types.CoroutineType) and holder.cr_frame is not None:
@@ -105,7 +116,8 @@ class InvisibleState(CannotVerify):
 def fingerprint(roots: Iterable[object], shared_ids: Container[int] = ()) -> bytes:
     """Return a hash of all that these objects refer to, which is valid in this process. Raises InvisibleState.
 
-    An object with one of the `shared_ids` differs from an equal one, as with `IDLE, BUSY = object(), object()`.
+    Objects normally count by their content. An object whose `id` is in `shared_ids` also counts by its identity, so
+    that we can tell apart constants such as `IDLE, BUSY = object(), object()`.
     """
     words, visited = _describe(roots, shared_ids)
     layouts = [_layout_of(each) for each in visited if isinstance(each, set | frozenset)]
@@ -113,12 +125,12 @@ def fingerprint(roots: Iterable[object], shared_ids: Container[int] = ()) -> byt
 
 
 def _hash(words: list[Any]) -> bytes:
-    # Later versions of marshal depend on reference counts.
+    # We use version 2 of marshal's format, because the output of later versions depends on reference counts.
     return blake2b(marshal.dumps(words, 2), digest_size=VALUE_BYTES).digest()
 
 
 def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list[object], list[object]]:
-    """Return plain values that stand for all that these objects refer to, and the mutable objects and sets in it."""
+    """Walk all that `roots` refer to. Return the words to hash, and the mutable objects and frozensets on the way."""
     words: list[object] = []
     add = words.append
     numbers: dict[int, int] = {}
@@ -132,7 +144,9 @@ def _describe(roots: Iterable[object], shared_ids: Container[int]) -> tuple[list
                 continue
             tag, parts_of, is_mutable = _rule_for(kind)
             if is_mutable:
-                if id(value) in numbers:  # Two names for one list behave differently from two equal lists.
+                # For an object that we have met before, we add only its number. Two references to one list behave
+                # differently from two equal lists, so they need different words.
+                if id(value) in numbers:
                     add([numbers[id(value)]])
                     continue
                 numbers[id(value)] = len(numbers)
@@ -191,7 +205,8 @@ class SharedVariables:
     def _fingerprints(self) -> dict[str, bytes]:
         fingerprints = {}
         for name, value in self._variables():
-            with suppress(CannotVerify):  # Such as an imported function in C. The audit covers these.
+            # Skip the values that we cannot read, such as an imported function in C. `StateSpace.audit` covers them.
+            with suppress(CannotVerify):
                 fingerprints[name] = fingerprint([value])
         return fingerprints
 
@@ -215,7 +230,7 @@ _PartsOf = Callable[[Any], Iterable[object]]
 
 @cache
 def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:  # noqa: PLR0911 - one for each family of types.
-    """Return a word for a type, the function that lists the parts of an instance, and whether those can change."""
+    """Return the tag of a type, a function that lists the parts of an instance, and whether instances are mutable."""
     tag = (id(kind),)
     if issubclass(kind, WITHOUT_OWN_STATE):
         return tag, None, False
@@ -265,7 +280,7 @@ def _instance_rule(kind: type) -> _PartsOf:
 def _frame_parts(owner: object, frame: types.FrameType | None) -> list[object]:
     """List where a coroutine or generator waits, and what it holds.
 
-    Its variables are not all of that. The garbage collector also knows its stack, with the iterators of its loops.
+    It holds more than its variables: its stack has the iterators of its loops. The garbage collector lists both.
     """
     if frame is None:
         return []
@@ -302,8 +317,9 @@ class _SetObject(ctypes.Structure):
 def _layout_of(members: AbstractSet[object]) -> list[int]:
     """Return where a set keeps its elements, which decides their order now and after each later change.
 
-    `{0, 8}` yields first whichever came first, because both want the same slot. Even after one of them is removed, the
-    slot of the other shows what has happened. Python has no way to ask for that, so we read the set's memory.
+    Equal sets can iterate in different orders. For example, 0 and 8 hash to the same slot, so their order depends on
+    which was added first. Even after one of them is removed, the other stays in the slot that it got. Python has no way
+    to ask for the slots, so we read the set's memory.
     """
     inside = _SetObject.from_address(id(members))
     slot_count = inside.mask + 1
@@ -318,7 +334,10 @@ def _layout_of(members: AbstractSet[object]) -> list[int]:
 
 
 def _cached_function_parts(function: Any) -> list[object]:
-    """List which function this is. If a node has made it, its cache is a state of that node, which nobody can list."""
+    """Return the identity of a cached function, or raise InvisibleState if it is a local function or a bound method.
+
+    The cache of such a function belongs to the state of a node, and Python cannot list its entries.
+    """
     if "<locals>" in getattr(function, "__qualname__", "<locals>") or hasattr(function.__wrapped__, "__self__"):
         raise InvisibleState(function)
     return [id(function)]
@@ -343,7 +362,7 @@ _PARTS_BY_TYPE: dict[type, _PartsOf] = {
     Random: lambda random: (hash(random.getstate()),),
     Context: _context_parts,
     type(cache(int)): _cached_function_parts,  # The class of cached functions has no public name.
-    RoleStore: lambda store: [value for value in vars(store).values() if type(value) is str],  # Which role's it is.
+    RoleStore: lambda store: [value for value in vars(store).values() if type(value) is str],  # Identifies its role.
     partial: lambda call: (call.func, call.args, call.keywords),
     types.FunctionType: lambda function: (
         id(function.__code__),

@@ -1,11 +1,16 @@
-"""Holds every state of the system against the pattern's invariants, without adding a state to the search.
+"""Checks the pattern's invariants in every state of the system, without adding a state to the search.
+
+An invariant is a condition on the variables of all nodes, such as "no two nodes lead in the same term". This module
+builds on `exhaustive.py`, which explains moves, silent transitions, candidates and debts.
 
 If each change of a variable were a visible move, the search would have to try all orders of those changes. But each
-state of the system is a state of the search, followed by silent transitions, which the search lists anyway. So the
-invariants get each choice of one silently reachable value per node whose debts fit the budget together.
+state of the system is a state of the search, followed by silent transitions, which the search lists anyway. So for each
+node, we collect its *views*: the values that its variables can reach silently. We then check every *choice* of one view
+per node, provided that the budget covers the debts of all these views together.
 
-A transition may have several steps, such as those before and after a quick sync, and a run records the variables after
-each. No other node moves in between, so one node at a time may have such a *passing* value.
+A view between two transitions is *resting*. But a transition may have several steps, such as before and after a quick
+sync, and a run records the variables after each step. A view within a transition is *passing*. No other node moves
+meanwhile, so a choice has at most one passing view.
 """
 
 from collections import defaultdict
@@ -51,14 +56,14 @@ Choice = tuple[View, ...]
 
 
 class _Views(NamedTuple):
-    """All that a node can show before any other node moves."""
+    """All views that a node can have before any other node moves."""
 
     resting: frozenset[View]
     passing: frozenset[View]
 
 
 class SearchWithInvariants(ExhaustiveSearch):
-    """Visits the same states. `passed` and `violated` also get the names of invariants."""
+    """An `ExhaustiveSearch` that also checks invariants, and adds their names to `passed` and `violated`."""
 
     def __init__(self, memo: Memo, operations: int, bounds: Bounds) -> None:
         super().__init__(memo, operations, bounds)
@@ -76,9 +81,11 @@ class SearchWithInvariants(ExhaustiveSearch):
         return super().run(on_violation)
 
     def _successors(self, state: State) -> Work[list[State]]:
+        """Return the successors as the base class does, and report the invariants that can break in this state."""
         successors = yield from super()._successors(state)
         situations = [self._situation(state, node) for node in self._shown]
-        # If a node was not explored, reduction 3 has applied, and the next state has all views of this one.
+        # We need the views of every node. They are missing only if reduction 3 has skipped a node. We then lose
+        # nothing, because the next state has all the views of this state.
         if all(situation in self._views for situation in situations):
             key = tuple(self._views[situation] for situation in situations), state.budget
             if key not in self._findings:
@@ -98,7 +105,7 @@ class SearchWithInvariants(ExhaustiveSearch):
         return silent, ends_by_effect
 
     def _passing_views(self, state: State, node: int, silent: _Links) -> Work[dict[View, tuple[Candidate, Transition]]]:
-        """Return the views within the transitions that a node can take next, each with one that shows it."""
+        """Return the passing views of a node's next transitions, each with a candidate and transition that show it."""
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
         unsent = ~state.sent
         views: dict[View, tuple[Candidate, Transition]] = {}
@@ -119,14 +126,14 @@ class SearchWithInvariants(ExhaustiveSearch):
 
     def _find(self, views: tuple[_Views, ...], budget: Cost) -> Work[dict[frozenset[str], Choice]]:
         """Return each set of invariants that these views can break together, with the first choice that does."""
-        findings: dict[frozenset[str], Choice] = {}
+        first_choices: dict[frozenset[str], Choice] = {}
         for number, choice in enumerate(_choices(views), 1):
             values, debts = zip(*choice, strict=True)
             if _fit_together(debts, budget) and (broken := self._broken_by(values)):
-                findings.setdefault(broken, choice)
+                first_choices.setdefault(broken, choice)
             if number % CHOICES_PER_TURN == 0:
                 yield
-        return findings
+        return first_choices
 
     def _evaluate(self, values: tuple[bytes, ...]) -> frozenset[str]:
         """Return the invariants that do not hold for these variables of the nodes."""
@@ -135,7 +142,11 @@ class SearchWithInvariants(ExhaustiveSearch):
         return frozenset(name for name, invariant in self._invariants.items() if not holds(invariant, nodes))
 
     def _path_to_choice(self, last: State, choice: Choice) -> Work[Trace]:
-        """Return the path to a state, then the silent transitions to these views, and last that with a passing one."""
+        """Return a run in which the nodes reach the views of `choice`.
+
+        The run begins with the path to `last`. Each node then takes the silent transitions to its view. If one view is
+        passing, the transition that shows it comes at the very end.
+        """
         candidates = list(last.candidates)
         backwards: Trace = []
         ending: Trace = []
@@ -167,7 +178,7 @@ def changes_by_step(scope: BoundedSystem, seed: int, steps: Sequence[Step]) -> l
 
 
 def _resting_views(silent: _Links) -> dict[View, Candidate]:
-    """Return the nearest candidate with each view. A node that is starting has none."""
+    """Return for each resting view the candidate that reaches it soonest. A node that is starting has no view."""
     views = {}
     for candidate in reversed(silent):  # A nearer one replaces a farther one.
         node_state, _, debt = candidate

@@ -2,6 +2,9 @@
 
 Nothing is hashed, cached or left out here. So a violation counts only once it has happened on live nodes, and a
 mistake of the model cannot blame a correct protocol.
+
+A `Step` is one input of one node: a message arrives, a timer fires, a slow sync ends, or the node crashes and restarts.
+A step with `crash_at` is *cut off*: the node crashes at that point of its code, and the next step restarts it.
 """
 
 import re
@@ -50,7 +53,7 @@ class LiveRun:
         self.steps: list[Step] = []
         """The steps that were taken."""
         self.messages: list[SentMessage] = []
-        """All that can arrive, oldest first."""
+        """All messages that can arrive, oldest first."""
         self.machines = {node: _LiveMachine(self, node) for node in scope.nodes}
         self._copies: Counter[Step] = Counter()
         self._by_link_and_type: defaultdict[tuple[str, str, str], list[SentMessage]] = defaultdict(list)
@@ -76,10 +79,11 @@ class LiveRun:
         return self.log.finish()
 
     def take(self, step: Step) -> None:
-        """Take a step, or the one most like it, or none if there is no such step.
+        """Take a step. If that exact step is impossible now, take the most similar step, or else do nothing.
 
-        A list of steps so keeps its meaning when some are left out, or when the messages carry other times.
-        A timer first fires the timers of its node that are surely due before it.
+        This keeps a list of steps usable when shrinking has left some out, or when the messages carry other times.
+
+        Before we fire a timer, we fire all timers of its node that are surely due before it.
         """
         machine = self.machines[step.node]
         restarts_last_node = step.kind == "crash" and self.steps and self.steps[-1].node == step.node
@@ -102,13 +106,17 @@ class LiveRun:
             self._take(machine, timer_step)
 
     def _restart_after_cut(self) -> None:
-        """Restart a node that has crashed at a point, also if the step for that has been left out."""
+        """Restart the node if the last step crashed it at a point. The list of steps may lack that restart."""
         if self.steps and self.steps[-1].crash_at:
             node = self.steps[-1].node
             self._take(self.machines[node], Step(node, "crash"))
 
     def _take(self, machine: "_LiveMachine", step: Step) -> None:
-        """Apply a step, and add it to `steps` with only the slow sync and the crash that really happened."""
+        """Apply a step, and add what really happened to `steps`.
+
+        A step may ask for a slow sync or for a crash at a point, but the node may never reach that sync or point. The
+        step is then recorded without it. A slow sync from an earlier step goes on during a message or a timer.
+        """
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
         is_armed = bool(step.crash_at) and (step.kind == "crash" or not machine.has_failed)
         if is_armed and step.kind != "crash":
@@ -149,6 +157,7 @@ class LiveRun:
         return None
 
     def _apply(self, machine: "_LiveMachine", step: Step) -> Step | None:
+        """Give the node its input and advance the clock. Return the step taken, or None if it was impossible."""
         if step.kind == "message":
             return self._deliver(machine, step)
         if step.kind == "timer":
@@ -168,7 +177,10 @@ class LiveRun:
         return step
 
     def _deliver(self, machine: Machine, step: Step) -> Step | None:
-        """Deliver the step's message, or else the newest undelivered one of its type. Return that step, if any."""
+        """Deliver the step's message or, if it was never sent, the newest undelivered message of its link and type.
+
+        Returns the step for the message that did arrive, or None if no such message may arrive.
+        """
         similar = self._by_link_and_type[step.sender, step.node, step.name]
         equal = [message for message in similar if message.step.body == step.body]
         candidates = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
@@ -198,6 +210,7 @@ class LiveRun:
             machine.finish_sync()
 
     def _offer(self, envelope: Envelope, line: bytes, message_id: int) -> None:
+        """Make a message available for delivery, unless it is between nodes and `verify.lost` names its type."""
         step = delivery_of(envelope, self._copies)
         if step.name not in self.scope.table.lost or step.sender in self.scope.requests:
             sender = self.machines.get(step.sender)
@@ -223,7 +236,7 @@ def _crash_point(step: Step, earlier_passes: Mapping[str, int]) -> ArmedPoint:
 
 
 def delivery_of(envelope: Envelope, copies: Counter[Step]) -> Step:
-    """Return the step that delivers a new message. `copies` counts the equal messages of the run, and now this one."""
+    """Return the step that delivers a new message, and count the message in `copies`, which numbers equal messages."""
     body = _ID_FIELD.sub("", bytes(envelope.body).decode())
     step = Step(envelope.dest, "message", decode_header(envelope.body).type, envelope.src, body)
     copies[step] += 1
@@ -240,9 +253,10 @@ class _LiveMachine(Machine):
         return [timer for waiting, timer in self.timers() if waiting == function]
 
     def timers_up_to(self, last: Timer) -> list[Timer]:
-        """Return the timers that must fire before this one, and then this one.
+        """Return the timers that must fire before `last`, followed by `last` itself.
 
-        Any time may pass between two steps. So a timer is surely due first only if it is neither younger nor longer.
+        Any time may pass between two steps. So a timer is surely due before `last` only if it started no later and is
+        no longer. If both the start and the length are equal, either timer may fire first.
         """
         started_ns = self._started_ns
         no_later = [

@@ -1,4 +1,9 @@
-"""Hosts one real `Node` that moves only when the search gives it an input: a message, a timer, a sync or a crash."""
+"""Hosts one real `Node` that moves only when the search gives it an input: a message, a timer, a sync or a crash.
+
+A node reaches its clock, disk and output only through its host. On this host, nothing happens by itself: a sleep lasts
+until the search calls `fire`, and a sync until it calls `finish_sync`. So the search can choose their order. `model.py`
+and `live.py` each have a subclass.
+"""
 
 from collections.abc import Callable, Mapping
 from contextvars import Context
@@ -22,13 +27,13 @@ from chaosctl.support.units import to_ns
 
 MAX_LINES_IN_A_ROW = 10_000
 MAX_SYNCS_IN_A_ROW = 100
-"""A node that does more than this for one input is taken to do it for ever."""
+"""If one input makes a node write more lines or sync more often than this, we assume that it is in an endless loop."""
 
 MAX_TIMER_S = 1e6
 
 
 class Machine:
-    """Implements `Host` and `Disk`. A subclass has the clock, and takes the node's output."""
+    """Implements `Host` and `Disk`. A subclass provides the clock, and handles the node's output."""
 
     node_class = Node
     scheduler_class = Stepper
@@ -47,7 +52,7 @@ class Machine:
         self.has_failed = False
         """Whether an exception, or a crash at a point, has ended the node."""
         self.is_cut_off = False
-        """Whether it was such a crash."""
+        """Whether the node has ended by a crash at a point, which is a place in its code where a fault can strike."""
         self._settings = settings
         self._output: list[bytes] = []
 
@@ -57,15 +62,15 @@ class Machine:
         raise NotImplementedError
 
     def route(self, line: bytes) -> bytes | None:
-        """Take a line of output. If it is for this node itself, return the line to deliver."""
+        """Handle a line of the node's output. If it is a message to the node itself, return the line to deliver."""
         raise NotImplementedError
 
     def note_failure(self, why: str) -> None:
-        """Take the exception that has ended the node."""
+        """Note that an exception has ended the node."""
         raise NotImplementedError
 
     def note_timer(self, timer: Timer) -> None:
-        """Take a timer that has just started."""
+        """Note that a timer has just started."""
 
     # The inputs. Each returns when all tasks wait, and raises RunError for a call that no simulation allows.
 
@@ -79,7 +84,8 @@ class Machine:
         self.scheduler = self.scheduler_class(self.note_timer)
         self.scheduler.after_step = self.after_step
         context = Context()
-        context.run(current_node.set, self.name)  # The node's tasks inherit it, and the guard knows them by it.
+        # The node's tasks inherit this context, from which the simulation's guard knows whose code is running.
+        context.run(current_node.set, self.name)
         options = deepcopy(self._settings.options)  # A role may change a list in them.
         settings = msgspec.structs.replace(
             self._settings, incarnation=self.incarnation, options=options, armed=list(armed)
@@ -106,7 +112,7 @@ class Machine:
         self._settle()
 
     def close(self) -> None:
-        """End the node's tasks. What their `finally` blocks write is lost, because a killed process runs none."""
+        """End the node's tasks. We discard the output of their `finally` blocks, which a killed process skips."""
         self.scheduler.close()
         self._output.clear()
 
@@ -174,7 +180,7 @@ class Machine:
             self.note_failure(failure)
 
     def _run_tasks(self) -> str:
-        """Run until all tasks wait. Return the exception of a role in one line, or ""."""
+        """Run until all tasks wait. If a role raises an exception, return a one-line description, and otherwise ""."""
         try:
             self.scheduler.run()
         except NotInSimulationError as error:

@@ -6,6 +6,9 @@ kept, so the code runs once for each state and input, however many runs of the w
 
 Some things would make every state a new one, although few protocols depend on them: the IDs of messages, and the time.
 The model leaves those out, and notices when a role uses them. The `audit` tests whether anything else is hidden.
+
+A *reaction* is what a node does with one input: the messages that it sends, the *observations* that checks can read,
+and its next state. On the way it passes *points*, which are the places in its code where a crash can cut it off.
 """
 
 import re
@@ -45,11 +48,14 @@ FIRST_TIMER = -3
 """The node's second timer is FIRST_TIMER - 1, and so on."""
 
 FIRST_POINT = -1_000_000
-"""In a list of inputs: the node gets only to the first point of the input before this, where it crashes. Its second
-point is FIRST_POINT - 1, and so on."""
+"""Marks a crash in the middle of the previous input, at the first point that the node passes.
+
+The second point is FIRST_POINT - 1, and so on. For example, `(5, FIRST_POINT - 1, RESTART)` means that the node gets
+message 5, crashes at the second point of its reaction, and restarts.
+"""
 
 AUDIT_STEPS = 40
-"""The length of one walk of the audit."""
+"""How many random inputs one call of `StateSpace.audit` gives to a node."""
 
 _POINT_REPORT = b'"type":"point_reached"}'
 _FIRST_AUDIT_ID = 77_000_000_000_000
@@ -119,11 +125,14 @@ class Reaction(NamedTuple):
     """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
     points: tuple[PassedPoint, ...]
     variables: frozenset[bytes]
-    """Those that the node had after each step of a task."""
+    """Each value that the node's variables had during the reaction, as JSON, read after each step of a task."""
 
 
 def with_following(inputs: tuple[Input, ...]) -> Iterator[tuple[Input, Input]]:
-    """Pair each input with the next, which may be a point that cuts it off. The last gets 0, which is no point."""
+    """Pair each input with the next, so that a caller can see whether a crash at a point cuts the input off.
+
+    The last input is paired with 0, which only serves as a value that is not a point.
+    """
     return pairwise((*inputs, 0))
 
 
@@ -150,14 +159,18 @@ class StateSpace:
         self.scope = scope
         self.shared_variables = SharedVariables(scope)
         self.messages: list[ModelMessage] = []
-        """By their numbers. The requests of the clients come first."""
+        """All known messages. A message's index here is its number, and the requests of the clients come first."""
         self.inboxes = dict.fromkeys(scope.nodes, 0)
         self.outboxes = dict.fromkeys([*scope.nodes, *scope.requests], 0)
         self.arrives_once = 0
         """The messages that the network never duplicates."""
         self.draws_numbers = False
         self.unstarted = {node: self._unstarted(node, has_clock=False) for node in scope.nodes}
-        """Where each node begins. It begins anew, with a clock that runs, once one of its roles has read the time."""
+        """The state of each node before its first start.
+
+        At first, a node's clock stands still. Once a role reads the time, we replace this state with a state whose
+        clock runs, and learn the node anew from there.
+        """
         self._numbers: dict[ModelMessage, int] = {}
         self._states: dict[bytes, NodeState] = {}
         self._restarts: dict[bytes, Reaction] = {}
@@ -184,8 +197,9 @@ class StateSpace:
     def audit(self, node: str, random: Random) -> None:
         """Give a new node random inputs with known reactions, and raise CannotVerify if it reacts differently.
 
-        It reaches each state in another way than the node from which we have learned it, so anything that it
-        remembers beyond its fingerprint can show. Its messages also get different IDs again.
+        The new node may reach a state by other inputs than the node from which we have learned that state. So if a node
+        remembers something that its fingerprint misses, the two can react differently. We also give the messages
+        distinct IDs, to expose a node that depends on them.
         """
         state = self.unstarted[node]
         machine = ModelMachine(self, node, has_clock=state.has_clock, message_ids=count(_FIRST_AUDIT_ID))
@@ -213,6 +227,11 @@ class StateSpace:
         return NodeState(ModelMachine(self, node, has_clock=has_clock), b"", None, ())
 
     def _try(self, state: NodeState, taken: Input) -> Reaction:
+        """Run the node's code for an input in this state, and return its reaction.
+
+        For a timer, we first compute the fingerprint that the node would have without that timer and its task. If the
+        node silently ends up with just that fingerprint, the timer has only ended a task.
+        """
         machine = self._machine_in(state)
         without_timer = machine.fingerprint(without=taken) if taken <= FIRST_TIMER else None
         messages, observations = machine.take(taken)
@@ -229,7 +248,10 @@ class StateSpace:
         return Reaction(self._states[key], numbers, tuple(observations), only_ends_a_task, points, machine.shown)
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
-        """Return a node in this state. The last one often is, because most messages are stale and change nothing."""
+        """Return a machine whose node is in this state, by starting a node and repeating the inputs that lead there.
+
+        We can often reuse the last machine instead, because most messages are stale and leave its state unchanged.
+        """
         if self._last_used is not None:
             state, machine = self._last_used
             if state is wanted:
@@ -276,7 +298,10 @@ class StateSpace:
 
 
 class ModelCalls(RoleCalls):
-    """The calls of a role without the counters in the IDs of messages and events, so that a retry changes nothing."""
+    """The calls of a role, changed so that messages and events get no serial numbers.
+
+    With such numbers, each retry would be a new message, and would lead to a new state.
+    """
 
     max_backoff_factor = 1  # Timers fire in any order here, so longer waits would only add states.
 
@@ -289,7 +314,8 @@ class ModelCalls(RoleCalls):
         return super().now()
 
     def _id_for_send(self, body: Message) -> int:
-        # A node filters the duplicates of a `Request` by its ID, unless it is forwarded under that of its client.
+        # Only a `Request` needs a real ID, because its receiver filters duplicates by that ID. A forwarded request
+        # needs none, because it is filtered by the ID that its client gave it.
         needs_id = isinstance(body, Request) and not (body.client or body.src)
         return super()._id_for_send(body) if needs_id else 0
 
@@ -299,7 +325,8 @@ class ModelCalls(RoleCalls):
             "type": "event",
             "event": event if isinstance(event, str) else tag_of(type(event)),
             "role": self._role,
-            "incarnation": node.number,  # Checks can tell it from the ID of a real event.
+            # The ID of a real event shows its incarnation to the checks, so the model must keep that much.
+            "incarnation": node.number,
             "fields": fields if isinstance(event, str) else fields_of(event),
             "durable": durable,
             "ahead_of_disk": not durable and node.store.is_ahead_of_disk(),
@@ -348,8 +375,8 @@ class _ModelStepper(Stepper):
 class ModelMachine(Machine):
     """Hosts a `ModelNode`, which has a clock of its own.
 
-    With `has_clock`, each timer that fires sets it to the time at which that timer was due. Otherwise it stands still,
-    so that a loop which only sleeps and retries returns to the same state.
+    With `has_clock`, each timer that fires advances the clock to the time at which that timer was due. Otherwise the
+    clock stands still, so that a loop which only sleeps and retries returns to the same state.
     """
 
     node_class = ModelNode
@@ -364,7 +391,7 @@ class ModelMachine(Machine):
         self.has_clock = has_clock
         self.has_read_clock = False
         self.points: list[PassedPoint] = []
-        """Those of the last input. They are listed only if the bounds allow a crash."""
+        """The points that the node passed during the last input. They are listed only if the bounds allow a crash."""
         self._message_ids = message_ids
         self._now_ns = 0
         self._due_ns: dict[Timer, int] = {}
@@ -372,9 +399,9 @@ class ModelMachine(Machine):
         self._messages: list[ModelMessage] = []
         self._observations: list[NodeObservation] = []
         self.variables = b""
-        """As JSON, if the pattern has invariants. Empty while the node is starting."""
+        """The node's variables as JSON. Empty while the node is starting, or if the pattern has no invariants."""
         self.shown: frozenset[bytes] = frozenset()
-        """All `variables` during the last input."""
+        """Every value that `variables` had during the last input."""
         if model.scope.pattern.invariants:
             self.after_step = self._note_variables
 
@@ -464,10 +491,10 @@ class ModelMachine(Machine):
 
 
 class _FixedRandom(Random):
-    """Gives one value for each draw.
+    """A generator whose draws are fixed, so that the search follows only one outcome of each draw.
 
-    Every fraction is a half, so that a loop which sleeps for a random time returns to the same state. Whole numbers
-    differ from each other, because they may be IDs.
+    `random()` always returns 0.5, so that a loop which sleeps for a random time returns to the same state. Integers
+    differ from draw to draw, because a pattern may use them as IDs.
     """
 
     def __init__(self, node: str) -> None:

@@ -1,4 +1,9 @@
-"""Turns what the nodes of a search did into a `Recording`, and holds that against the experiment's checks."""
+"""Turns what the nodes of a search did into a `Recording`, and runs the experiment's checks on it.
+
+An *observation* is something that a check could read about a node, such as an event, an answer or a crash. `RunLog`
+writes observations as the rows of an ordinary run. `Judge` runs the checks, and watches which rows they read, so that
+the search can ignore the observations that no check reads.
+"""
 
 from functools import cache, cached_property, partial
 from typing import Any, Literal, NamedTuple
@@ -65,8 +70,9 @@ def observation_in(envelope: Envelope, scope: BoundedSystem) -> NodeObservation 
 class RunLog:
     """Writes observations as the rows of an ordinary run.
 
-    An operation begins when its node receives it, and ends when a node answers it. No client could see a shorter one,
-    and the shortest is the hardest to explain, so this covers every delay between clients and nodes.
+    An operation begins when its node receives it, and ends when a node answers it. A delay between client and node
+    could only make the operation longer, which would give the checks more orders with which to explain its result. So
+    the shortest operation is the strictest test, and we need not try such delays.
     """
 
     def __init__(self, scope: BoundedSystem, recorder: Recorder) -> None:
@@ -83,7 +89,7 @@ class RunLog:
             self._record_runner_event(Started, node)
 
     def add(self, node: str, observation: NodeObservation, cause: int = 0, timer: int = 0) -> None:
-        """Record an observation at `now_ns`. `cause` and `timer` are those of an event, as in `EventRow`."""
+        """Record an observation at `now_ns`. For an event, `cause` and `timer` go into its `EventRow`."""
         kind, name, body = observation
         if kind == "event":
             self._record_event(node, _decode_event(body), cause, timer)
@@ -147,15 +153,16 @@ class CheckVerdicts(NamedTuple):
     passed: frozenset[str]
 
     def of(self, names: list[str]) -> "CheckVerdicts":
-        """Return the part about these checks."""
+        """Return the verdicts of only these checks."""
         return _shared_judgement(self.violated.intersection(names), self.passed.intersection(names))
 
 
-_shared_judgement = cache(CheckVerdicts)  # A search keeps very many, of which few differ.
+# A search keeps very many verdicts, of which few differ, so equal verdicts share one object.
+_shared_judgement = cache(CheckVerdicts)
 
 
 class Reads(NamedTuple):
-    """What some checks have read: events by their names, and whole logs by their attributes of `Recording`."""
+    """What some checks have read: the `names` of single kinds of event, and whole `logs` such as "operations"."""
 
     names: frozenset[EventName] = frozenset()
     logs: frozenset[str] = frozenset()
@@ -175,15 +182,20 @@ class Reads(NamedTuple):
 class Judge:
     """Runs the checks that can decide on a run which has not ended, and notes what they read.
 
-    A check is a pure function. So it gives one result for all runs that agree in what it has read, and in as much of
-    the order as its `Timing` says. The search has to judge only one of them.
+    A check is a pure function of the rows that it reads, and its `Timing` says how much their order matters. Runs that
+    agree in these rows and in that much of their order get the same result, so the search has to judge only one of
+    them.
     """
 
     def __init__(self, scope: BoundedSystem) -> None:
         names = checks_of_prefix(scope.plan.subject.check_names, scope.info)
         self.checks = {name: load_check(name, pattern=scope.info.pattern) for name in names}
         self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
-        """What the checks of each timing have read so far. Each includes the one before, whose caches it shares."""
+        """What the checks of each timing have read so far.
+
+        Each entry includes the entries before it. Checks share caches, so a later check may use rows that only an
+        earlier check was seen to read.
+        """
         self.message_readers: set[str] = set()
         """The checks that have read the message log, which only a run on live nodes has."""
         self.misfits: dict[str, str] = {}
@@ -197,7 +209,8 @@ class Judge:
         recording = _WatchedRecording(rows.info, rows.operations, rows.events, rows.faults, rows.messages)
         asked_for = names_read(recording)
         logs_read = recording.logs_read
-        logs_read.clear()  # So far, only the index has read the events.
+        # `names_read` has read the events to index them, which must not count as a read by a check.
+        logs_read.clear()
 
         violated, compared = set(), set()
         for timing, names in self.names_by_timing.items():

@@ -21,8 +21,12 @@ class Position(NamedTuple):
 
     sender: str
     number: int
-    """From 1 up. It goes on after a restart, so that no message of the old incarnation arrives after a newer one."""
+    """The message's serial number on its link, from 1.
+
+    The count continues after a restart, so that a message from before a crash cannot arrive after a later message.
+    """
     may_follow_gap: bool
+    """Whether it may arrive although the message before it has not, which is then lost."""
 
 
 @dataclass
@@ -31,10 +35,13 @@ class LinkOrder:
 
     scope: BoundedSystem
     sent: Counter[str] = field(default_factory=Counter)
+    """For each receiver, how many messages this node has sent to it."""
     arrived: Counter[str] = field(default_factory=Counter)
+    """For each sender, the number of its latest message that has arrived here."""
     broken_to: frozenset[str] = frozenset()
+    """The nodes to which this node has sent nothing since it crashed. Its next message to each may follow a gap."""
     broken_from: frozenset[str] = frozenset()
-    """The nodes to which this one has sent nothing, and from which it has got nothing new, since its last crash."""
+    """The nodes from which nothing new has arrived since this node crashed. Their next message may follow a gap."""
 
     def next_position(self, sender: str, dest: str) -> Position | None:
         """Count a message of this node, and return its position. None if links are not ordered."""

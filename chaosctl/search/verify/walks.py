@@ -1,7 +1,9 @@
-"""Random runs on live nodes, as a spot check where the swarm's seeds cannot help.
+"""Runs with random steps on live nodes (`live.py`), as a spot check of what the exhaustive search leaves out.
 
-The model has one value for each random draw, and no message log, which some checks read. Seeds have both, but they
-would go beyond named bounds. And for a file with a script they draw no faults, so they try few orders of its events.
+The model of the exhaustive search gives each random draw a fixed value, and has no message log, which some checks read.
+Usually the random simulations of `seeds.py` make up for that, but in two cases they cannot. If the file names bounds,
+the simulations would exceed them. And if it has a script, they draw no new faults, so they try few orders of its
+events.
 """
 
 from collections import Counter
@@ -15,11 +17,11 @@ from chaosctl.search.verify.scope import BoundedSystem
 MAX_STEPS = 60
 
 RARE_STEP_WEIGHT = 0.1
-"""How likely a step that counts towards a bound is, if the first arrival of a message has the weight 1."""
+"""The weight with which we draw a timer, a crash or a duplicate. The first arrival of a message has the weight 1."""
 
 
 def random_run(scope: BoundedSystem, random: Random) -> LiveRun:
-    """Return a run that has ended, and in which each step was drawn."""
+    """Take up to `MAX_STEPS` random steps within the bounds, and return the finished run."""
     left = Counter(scope.limits._asdict())
     with LiveRun(scope, seed=random.getrandbits(16)) as run:
         for _ in range(MAX_STEPS):
@@ -34,7 +36,7 @@ def random_run(scope: BoundedSystem, random: Random) -> LiveRun:
 
 
 def _steps(run: LiveRun) -> Iterator[tuple[Step, str]]:
-    """Yield each possible step with the name of the bound that it counts towards, or with ""."""
+    """Yield each possible step with the field of `Bounds` that it counts towards, or with "" if it is unlimited."""
     for message in filter(run.may_arrive, run.messages):
         if not message.arrivals:
             yield message.step, ""
@@ -43,5 +45,7 @@ def _steps(run: LiveRun) -> Iterator[tuple[Step, str]]:
     for node, machine in run.machines.items():
         yield Step(node, "crash"), "crashes"
         for step, timer in machine.timer_steps():
-            if machine.timers_up_to(timer) == [timer]:  # Any other would fire further timers, beyond the bound.
+            # Offer a timer only if no other must fire before it. Those timers would fire too, and could exceed the
+            # bound.
+            if machine.timers_up_to(timer) == [timer]:
                 yield step, "timers"

@@ -1,6 +1,7 @@
-"""Does an administrator's action at this node: a command, a request, or a method of a server's class.
+"""Performs an *action* at this node, which is something that an administrator does to a running service.
 
-The runner decides when an action is overdue, and does an upgrade by itself (deployment/actions.py).
+An action is a command, a request, or a method of a server's class. This module only performs it and returns its error.
+The runner decides when an action is overdue, and performs upgrades itself (deployment/actions.py).
 """
 
 import subprocess
@@ -27,7 +28,7 @@ MAX_QUOTED_CHARS = 300
 """The end of a command's output that an error quotes."""
 
 MAX_DRAIN_S = 1.0
-"""A daemon that a command has left behind may keep its output open for ever."""
+"""How long we wait for a finished command's output to close. A daemon that it has left may keep it open for ever."""
 
 
 class Actions(msgspec.Struct, frozen=True):
@@ -51,7 +52,10 @@ class Actions(msgspec.Struct, frozen=True):
         return ""
 
     def _run(self, command: list[str], timeout_s: float) -> None:
-        """Run a command as the node's program runs, and kill what it leaves behind. Raises Refused if it fails."""
+        """Run a command in the folder and environment of the node's program. Raises Refused if it fails.
+
+        Afterwards, we kill the processes that the command has left behind.
+        """
         folder, variables = folder_and_variables(self.driver.system)
         try:
             process = self.guard.run(

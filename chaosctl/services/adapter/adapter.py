@@ -6,7 +6,8 @@ To the runner, the adapter is an ordinary node that speaks Maelstrom's protocol.
 ready, and ends when the service ends. A crash kills it together with the service, and a restart begins a new adapter.
 A pause stops only the service.
 
-One node first runs the programs with `once`, such as a migration. The runner starts the others when it reports that.
+Programs that the file marks with `once`, such as a migration, run first and on only one node. The runner starts the
+other nodes when that node reports that these programs have finished.
 
 A graceful stop has three steps, so that every request that fails meanwhile is the service's doing and not the
 adapter's:
@@ -60,7 +61,7 @@ from chaosctl.support.process_tree import run_as_init
 
 POLL_S = 0.02
 MAX_POLL_S = 0.2
-"""A service that is slow to start is asked less often, because it needs the CPU."""
+"""The longest pause between two tests of a starting service. The pauses grow, because the service needs the CPU."""
 
 LEADER_POLL_S = 0.1
 
@@ -75,7 +76,10 @@ def adapter_command() -> tuple[str, ...]:
 
 
 def main() -> None:
-    """Enter the node's network, and be the init process of its programs, so that faults find their daemons too."""
+    """Enter the node's network, and run the node.
+
+    The adapter acts as the init process of the node's programs, so that faults also find the daemons that they start.
+    """
     instructions = Instructions.read(Path.cwd())
     enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
     if instructions.has_clock_fault:
@@ -85,7 +89,11 @@ def main() -> None:
 
 
 def _run_node(instructions: Instructions) -> NoReturn:
-    """Start the service, and serve the runner until either of them exits."""
+    """Start the service, and serve the runner until either of them exits.
+
+    We first set up the guard, through which faults of disks, files and clocks reach the service's system calls. We then
+    start the programs under that guard, run their setup, and wait until they are ready. Only then do we answer `init`.
+    """
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
     is_first_start = settings.incarnation == 0
@@ -115,13 +123,16 @@ def _run_node(instructions: Instructions) -> NoReturn:
             _damage_file(data_folder, old_files, damage, output)
         guard.run(partial(programs.start, commands, driver.system, driver.container))
         deadline = time.monotonic() + instructions.start_timeout
-        if "setup" not in settings.finished_steps:  # A container may exit at first, and rely on its `restart`.
-            # The driver of a server stays outside the filter: it might write while it holds Python's global lock.
+        # The setup is not tied to the first start, because a container may exit before it, and rely on its `restart`.
+        if "setup" not in settings.finished_steps:
+            # Only the setup of a user's program runs under the guard. A server's client library might write while it
+            # holds Python's global lock, which the guard's thread needs to let that write go on.
             try_setup = partial(guard.run, driver.try_setup) if instructions.boundary else driver.try_setup
             _repeat_until_no_error(try_setup, deadline, instructions.start_timeout, output)
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout, output)
 
+    # The node is ready, so its file calls no longer belong to its recovery.
     files.phase = ""
     init = msgspec.json.decode(sys.stdin.buffer.readline())
     output.answer(init, {"type": "init_ok"})
@@ -143,7 +154,11 @@ def _restore_power(data_folder: Path, timeout_s: float, output: _Output) -> None
 
 
 def _damage_file(data_folder: Path, old_files: dict[str, int], damage: FileDamage, output: _Output) -> None:
-    """Damage one of the files that the crash has left, and none that we have just written, such as a configuration."""
+    """Damage one of the files that the crash has left.
+
+    `old_files` says when each of them was last written. We skip any file that we have written since, such as a
+    configuration.
+    """
     names = [name for name, written_ns in data_files(data_folder).items() if old_files.get(name) == written_ns]
     try:
         if not damage_file(data_folder, names, damage, output.report_damage):
@@ -164,7 +179,7 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
 def _repeat_until_no_error(
     attempt: Callable[[], NotReady | None], deadline: float, timeout_s: float, output: _Output
 ) -> None:
-    """Repeat a step of the start, which returns its error. Exit at the deadline, after `timeout_s` in all."""
+    """Call `attempt` until it returns no error, or exit the adapter at `deadline`. `timeout_s` is for the message."""
     start_s = time.monotonic()
     while error := attempt():
         if time.monotonic() > deadline:
@@ -205,7 +220,7 @@ def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions:
                 files.arm(msgspec.convert(message["body"], ArmedPoint))
             case "disarm":
                 files.disarm()
-            case "act":  # Not in a worker, which may all be busy.
+            case "act":  # An action gets its own thread, because all workers may be busy.
                 files.count_anew()
                 act = msgspec.convert(message["body"], Act)
                 threading.Thread(target=_act, args=(actions, act, output), daemon=True).start()
@@ -287,8 +302,9 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
         try:
             term = driver.term_led()
             if term and term != last_term:
-                # Few programs read their role and their term at the same instant. One that is just changing its role
-                # may name the term of another leader, which would look like a violation.
+                # Ask again before we believe in a new term. Few programs read their role and their term at the same
+                # instant, so a node that is just changing its role may name the term of another leader, which would
+                # look like a violation.
                 time.sleep(POLL_S)
                 term = driver.term_led()
             is_silent = False
@@ -316,7 +332,7 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
 
 
 class _Output:
-    """Takes messages from any thread.
+    """Writes the adapter's answers and reports to stdout. Any thread may call its methods.
 
     One thread writes all lines that are ready in one call, so under load the runner wakes once for many answers.
 

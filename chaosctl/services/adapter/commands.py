@@ -1,8 +1,9 @@
-"""The commands that an experiment file gives for a program: fills in their placeholders, and runs those that end.
+"""Fills in the placeholders of the commands that an experiment file gives for a program.
 
     start = ["./mine", "--listen", "{listen:7000}", "--join {peer:7000}"]
 
-The program itself keeps running, so `service_programs.py` starts it. An `ExternalCommand` ends: a migration or a query.
+`service_programs.py` starts the programs that keep running. This module runs only the commands that finish, such as a
+migration or a query, as an `ExternalCommand`.
 """
 
 import os
@@ -31,7 +32,8 @@ def node_values(node: ServerNode, member_template: str) -> dict[str, object]:
         {members:7000}             those addresses of n1, n2 and n3, with commas; {peers:7000} leaves out n1
         {peer:7000}                repeats its argument of `start` for n2 and for n3
 
-    The `member` template says how the last three write a node, such as "{name}=http://{address}".
+    The `member` template says how `{members}`, `{peers}` and `{peer}` write a node, such as
+    "{name}=http://{address}".
 
     A node has two addresses because faults need a place to act: a proxy may sit between `{self}` and `{listen}`.
     """

@@ -73,8 +73,9 @@ class SystemDriver:
         node = msgspec.structs.replace(node, password=expand(node.password), settings=expand(node.settings))
 
         self._idle_clients: list[Client] = []
-        # For the adapter's own calls: the setup, queries, and the questions whether the node is ready or leads. Such a
-        # call must not find and drop a broken connection that the next operation would have met.
+        # The adapter has separate clients for its own calls: the setup, queries, and asking whether the node is ready
+        # or leads. Otherwise such a call could find and drop a broken connection, and so hide an error that the next
+        # operation would have met.
         self._idle_own_clients: list[Client] = []
         self._lock = threading.Lock()
         self._abort = abort
@@ -154,7 +155,10 @@ class SystemDriver:
         partial_file.rename(request.file)
 
     def act(self, name: str, timeout_s: float) -> None:
-        """Do an action with a client of its own, which it may change. Raises Refused or Indeterminate."""
+        """Perform an administrator's action. Raises Refused or Indeterminate.
+
+        The action gets a new client that is never reused, because it may change that client.
+        """
         self._call_with_client([], self.system.act, name, timeout_s)
 
     def term_led(self) -> int | None:
@@ -165,7 +169,10 @@ class SystemDriver:
         return term
 
     def leader_answer(self) -> dict[str, str]:
-        """Return what may name the leader in a program's last answer to `term_led`. A server tells only its term."""
+        """Return the values from the node's last answer to `term_led` that may say which node leads.
+
+        Only a user's program has such values. A server tells only its term, so its result is empty.
+        """
         values: dict[str, str] = getattr(self.system, "leader_answer", {})
         return {mask(key): mask(value)[:MAX_NAME_CHARS] for key, value in values.items()}
 
@@ -249,7 +256,7 @@ def _location(error: Exception, method: Method, file: str) -> str:
 
 
 INSTRUCTIONS_FILE = "service.json"
-"""What the runner tells a node's adapter (instructions.py), beside the node's data folder."""
+"""The file beside a node's data folder, in which the runner leaves the `Instructions` for that node's adapter."""
 
 
 class ServerRecipe(msgspec.Struct, tag=True):
@@ -270,7 +277,10 @@ class ProgramRecipe(msgspec.Struct, tag=True):
     options: dict[str, Any]
     """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
     has_effects: bool = False
-    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
+    """Whether the operations are the user's own, such as "order", which return the ID of what they have written.
+
+    Otherwise they are the operations of a standard workload, such as "read".
+    """
 
     def load(self) -> tuple[type[System], dict[str, Any]]:
         """Return the class, and its options with the secrets."""
@@ -294,13 +304,13 @@ class Instructions(msgspec.Struct):
     has_leader: bool = False
     """Whether the adapter polls `System.term_led`."""
     boundary: Boundary | None = None
-    """For a program of the user that the adapter starts on this machine."""
+    """What the node may connect to. Set only for a user's program that the adapter starts on this machine."""
     disk_calls: frozenset[str] = frozenset()
     """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
     has_clock_fault: bool = False
 
     def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
-        """Return a command with the values of this node, and these, in place of its placeholders. Secrets stay."""
+        """Fill in a command's placeholders with this node's values and `more_values`. Secrets remain as `${NAME}`."""
         options = self.recipe.options if isinstance(self.recipe, ProgramRecipe) else {}
         member = options.get("member", "{address}")
         values = {**node_values(self.node, member), **options.get("addresses", {}), **more_values}

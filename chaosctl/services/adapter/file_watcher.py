@@ -1,11 +1,15 @@
-"""Reports the steps that a node's programs take in their data folder, and stops the programs at an armed one.
+"""Reports what a node's programs do in their data folder, and stops them at the moment that a crash is meant for.
+
+A *step* is one file call, such as "rename draft to snapshot". It has a *point* on each side: "pre" just before the
+call, and "post" just after it (`node/file_points.py`). The runner *arms* a point to crash the node there. Each call
+waits in the kernel until we *answer* it, so at an armed point we can *hold* the call:
 
     the thread at the point    ── call ──| held for HOLD_S |  "post" only: the call happens  |  the runner kills
     all other threads          ─────────────── go on ──────|────────── stopped ──────────────|
 
-The other threads go on for a moment, because many bugs need them to acknowledge a write that this step overlooks. They
-are stopped before the call happens, because the next thing that a program does need not be a call: PySyncObj trims its
-journal through a mapping.
+The other threads go on for a moment, because many bugs show only if another thread acknowledges a write meanwhile,
+which the held step then overlooks. We stop all threads before we let the call happen. Waiting for their next call would
+be too late, because a program can change a file without any call: PySyncObj trims its journal through a memory mapping.
 """
 
 import os
@@ -31,9 +35,13 @@ MAX_CALL_S = 10.0
 POLL_S = 0.001
 
 MAX_LAST_CALLS = 6
+"""How many of the latest steps the report of a point lists."""
 
 MAX_NAMES_OF_A_LENGTH = 16
-"""Limits the reports of random file names, which all have one length, so that they do not crowd out other steps."""
+"""How many different steps we report with the same call and the same length of name.
+
+Random file names all have one length, so this keeps them from crowding out the other steps.
+"""
 
 MAX_UNSEEN_WRITES = 8
 MAX_UNSYNCED_FILES = 10_000
@@ -54,11 +62,15 @@ class FileWatcher:
         self._folder = os.path.realpath(data_folder)
         self._send = send
         self._lock = threading.Lock()
-        self._passes = dict.fromkeys(armed, 0)  # Of each armed point, since it was armed or the node has started.
+        # How often the programs have passed each armed point, since it was armed or the node has started.
+        self._passes = dict.fromkeys(armed, 0)
         self._is_holding = False
-        self._synced_sizes: dict[str, int] = {}  # Of each file with unsynced writes, before the first of them.
-        self._last_calls: list[tuple[FileStep, int]] = []  # Each with how often it came.
-        self._counts: dict[tuple[str, int], Counter[str]] = {}  # By call and length, and then by name.
+        # For each file with unsynced writes, its size before the first of these writes.
+        self._synced_sizes: dict[str, int] = {}
+        # The latest steps, each with its number of repetitions.
+        self._last_calls: list[tuple[FileStep, int]] = []
+        # How often each step has happened, grouped by its call and the length of its text. See `_count`.
+        self._counts: dict[tuple[str, int], Counter[str]] = {}
         self._unseen_writes: set[UnseenWrites] = set()
 
     def arm(self, point: ArmedPoint) -> None:
@@ -70,12 +82,12 @@ class FileWatcher:
             self._passes.clear()
 
     def count_anew(self) -> None:
-        """Report all steps again as they come, so that the runner learns which of them an action takes."""
+        """Reset the counts, so that each step is reported again and the runner learns which steps an action causes."""
         with self._lock:
             self._counts.clear()
 
     def intercept(self, filter_fd: int, call: SystemCall) -> bool:
-        """Note a call, and return whether it is held. Otherwise the caller must answer it."""
+        """Note a system call, and return whether we hold it for a crash. If not, the caller must answer the call."""
         found = self._inspect(call) if call.name in STEP_CALLS else None
         if isinstance(found, UnseenWrites):
             self._report_unseen(found)
@@ -104,7 +116,11 @@ class FileWatcher:
         return False
 
     def _may_tear(self, step: FileStep) -> bool:
-        """Follow the size of a file, and return whether this step syncs an append that crosses a block boundary."""
+        """Track the size of the step's file, and return whether a power cut at this step could tear an append.
+
+        An append is *torn* if only its first blocks survive. So the step must be the sync of an append that crosses a
+        block boundary.
+        """
         synced_size = self._synced_sizes.pop(step.path, None)
         try:
             size = os.stat(os.path.join(self._folder, step.path)).st_size
@@ -124,7 +140,10 @@ class FileWatcher:
             return None
 
     def _due_points(self, step: FileStep) -> list[tuple[ArmedPoint, str]]:
-        """Count a pass of each armed point beside this step. Return those that are due, each with its side."""
+        """Count a pass of each armed point that matches this step.
+
+        Returns the points that have now reached their `nth` pass, each with its side, "pre" or "post".
+        """
         due = []
         for armed in self._passes:
             if matches(armed.name, step.point("pre")):
@@ -145,7 +164,9 @@ class FileWatcher:
                 self._is_holding = False
                 answer(filter_fd, call)
                 return
-            if side == "post" and signals_interrupt_held_calls():  # We can only follow the call as fast as possible.
+            # Before Linux 5.19, SIGSTOP would interrupt the held call. There we must let the call go first, and stop
+            # the programs as soon after it as we can.
+            if side == "post" and signals_interrupt_held_calls():
                 answer(filter_fd, call)
             for pid in descendants(os.getpid()):
                 signal_tree(pid, signal.SIGSTOP)
@@ -160,7 +181,10 @@ class FileWatcher:
     # What the runner is told.
 
     def _count(self, step: FileStep) -> None:
-        """Report the first, second, fourth, eighth and so on of the steps that differ only in their numbers."""
+        """Count a step, and report it the first, second, fourth, eighth time and so on.
+
+        Steps that differ only in their numbers, such as writes to "1.log" and "2.log", count as the same step.
+        """
         counts = self._counts.setdefault((step.call, len(step.text)), Counter())
         name = NUMBER.sub("#", step.point(""))
         if name in counts or len(counts) < MAX_NAMES_OF_A_LENGTH:
@@ -169,7 +193,11 @@ class FileWatcher:
                 self._send({"type": "file_step", "step": list(step), "count": counts[name]})
 
     def _remember(self, step: FileStep) -> None:
-        """Add a step to the last calls. Writes and syncs take turns, so equal ones are merged until a name changes."""
+        """Add a step to `_last_calls`, and merge it with an equal earlier step if possible.
+
+        Writes and syncs usually alternate, so we look back past other writes and syncs. We never merge across a step
+        that creates, truncates, renames or removes a file.
+        """
         calls = self._last_calls
         count = 1
         for index in reversed(range(len(calls))):
@@ -189,6 +217,7 @@ class FileWatcher:
         self._send(report | {"armed": armed.nth, "wildcard": armed.name, "file_calls": calls})
 
     def _report_unseen(self, writes: UnseenWrites) -> None:
+        """Tell the runner, once, that a program can write in a way that needs no call which we could hold."""
         writes = writes._replace(path=NUMBER.sub("#", mask(writes.path)))
         if writes not in self._unseen_writes and len(self._unseen_writes) < MAX_UNSEEN_WRITES:
             self._unseen_writes.add(writes)

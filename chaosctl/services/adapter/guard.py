@@ -1,12 +1,14 @@
 """Keeps the user's programs from servers outside the experiment, such as this machine's own Redis.
 
-A private network does not suffice: not every run has one, and it does not hide Unix sockets. So each connection of a
-program waits until its adapter has looked at the destination. One to an outside server never begins, and the run stops.
+A private network does not suffice: not every run has one, and it does not hide Unix sockets. So a *filter* in the
+kernel holds each `connect` call of a program until its adapter has looked at the destination and *answered* the call. A
+connection to an outside server never begins, and the run stops.
 
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
 
-A process can have only one filter for its system calls, so the guard also receives those for disks, files and clocks.
+A process can have only one such filter. So the guard also receives the system calls that faults of disks, files and
+clocks need, and passes them on.
 """
 
 import errno
@@ -50,13 +52,20 @@ SYSTEM_SOCKETS = re.compile(
     r"/dev/log|/var/lib/sss/|(/private)?(/var)?/run/(systemd/|dbus/|nscd/|avahi-daemon/|mDNSResponder)"
     r"|@?/tmp/\.X11-unix/|/run/user/[0-9]+/(bus$|wayland-)"
 )
-"""The C library uses these for logs and names, and a browser for its window. They hold no data of an application."""
+"""Unix sockets that every program may use, because they hold no data of an application.
+
+The C library uses them to log and to look up names, and a browser to show its window.
+"""
 
 T = TypeVar("T")
 
 
 class GuardNotice(NamedTuple):
-    """What the runner is told. A `gap` keeps a search from passing, and `stop` ends the run."""
+    """A message to the runner about a connection, with its effect on the run.
+
+    A "note" only informs the user. A "gap" is traffic that faults cannot reach, which keeps a search from passing. A
+    "stop" ends the run.
+    """
 
     effect: Literal["note", "gap", "stop"]
     template: str
@@ -86,10 +95,12 @@ class Boundary(msgspec.Struct, frozen=True):
     """What the programs of a node may reach, besides each other."""
 
     ports: frozenset[int]
-    """Those of the experiment, on this machine."""
+    """The ports on this machine that belong to the experiment."""
     allowed: list[str]
+    """The outside addresses that `system.allow` permits."""
     has_private_network: bool
     reports_peers: bool
+    """Whether to report a direct connection to another node, which bypasses chaosctl's faults."""
 
 
 class ProcessGuard:
@@ -121,7 +132,8 @@ class ProcessGuard:
         if not calls:
             return
 
-        # The filter belongs to one thread, so the requests of clients do not wait for it.
+        # The filter applies to one thread and the processes that it starts. We give it a thread of its own, so that it
+        # does not hold up the requests that the adapter sends for clients.
         self._starter = ThreadPoolExecutor(1)
         try:
             filter_fd = self._starter.submit(filter_this_thread, calls).result()
@@ -163,7 +175,8 @@ class ProcessGuard:
                 continue
             if disk and call.name in disk.calls:
                 disk.answer_or_hold(filter_fd, call)
-            else:  # To decide on a connection may take seconds, for which no write must wait.
+            # Another thread decides on connections, because that may take seconds, and writes must not wait so long.
+            else:
                 self._connects.put(call)
 
     def _answer_connects(self, filter_fd: int) -> None:
@@ -178,7 +191,8 @@ class ProcessGuard:
                 answer(filter_fd, call, error_number)
             elif not self._destinations.is_outside(destination):
                 answer(filter_fd, call)
-            else:  # No answer: the program would fail, and its error would hide ours.
+            # We leave this call unanswered. If we refused it, the program would fail, and its error would hide ours.
+            else:
                 self._report(PREVENTED, destination_text(destination))
 
     def _poll(self, known_ports: frozenset[int]) -> None:
@@ -211,7 +225,10 @@ class Destinations:
         return self._boundary.has_private_network
 
     def _accept(self, destination: Destination) -> bool:
-        """Return whether the server belongs to a node or is allowed. If so, remember that."""
+        """Return whether the destination belongs to this node or another node, or is in `system.allow`.
+
+        An accepted destination is remembered, so that `is_harmless` knows it the next time.
+        """
         if not _is_bound(destination, [os.getpid(), *descendants(os.getpid())]):
             is_private = isinstance(destination, Address) and self._boundary.has_private_network
             if is_private or _is_bound(destination, _pids_of_all_nodes()):
@@ -232,7 +249,9 @@ class Destinations:
             return True
         if not _answers_from_outside(destination):
             return False
-        time.sleep(MAX_EXIT_S)  # A killed process of ours lists no sockets any more, but they still answer.
+        # The listener may be a process of ours that was just killed: it lists no sockets any more, but they still
+        # answer for a moment. So we wait, and look again.
+        time.sleep(MAX_EXIT_S)
         return not self._accept(destination) and _answers_from_outside(destination)
 
 
@@ -256,7 +275,8 @@ def _is_local(host: str) -> bool:
 def error_without_server(destination: Destination) -> int:
     """Return the error of connect(2) if it is certain that nothing listens, or else 0. This disturbs no server.
 
-    The caller must fail the call itself, because a server may start at any moment.
+    The caller must fail the program's call with this error. If it let the call go on, a server that starts at just that
+    moment could get the connection.
     """
     if isinstance(destination, str):
         return 0 if destination.startswith("@") or os.path.exists(destination) else errno.ENOENT
@@ -265,7 +285,10 @@ def error_without_server(destination: Destination) -> int:
 
 
 def _answers_from_outside(destination: Destination) -> bool:
-    """Connect, and send nothing. Linux tells who listens at a Unix socket, even if its file has got another name."""
+    """Return whether an outside server may be listening at the destination. To find out, we connect and send nothing.
+
+    For a Unix socket, Linux tells us which process listens. So we recognize a node's socket even under another name.
+    """
     try:
         if isinstance(destination, Address):
             socket.create_connection(destination, PROBE_TIMEOUT_S).close()
@@ -301,7 +324,10 @@ def _matches(destination: Destination, pattern: str) -> bool:
 
 
 def _pids_of_all_nodes() -> Iterator[int]:
-    """Yield the processes below every adapter, and our daemons. Those of another instance hold no real data."""
+    """Yield the processes below every adapter on this machine, and the daemons that our own programs have started.
+
+    This includes the nodes of other runs, which is harmless, because they hold no real data.
+    """
     own_command = psutil.Process().cmdline()
     variables = ancestor_variables(os.getpid()).items()
     for process in psutil.process_iter(["cmdline", "environ"]):
@@ -330,7 +356,7 @@ def _open_connections(known_ports: frozenset[int]) -> Iterator[Destination]:
 
 
 def _unix_sockets(pids: Iterable[int]) -> Iterator[tuple[str, str]]:
-    """Yield the local and the remote name of each. A missing one is ""."""
+    """Yield the local and the remote name of each Unix socket of these processes. A missing name is ""."""
     for pid in pids:
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)

@@ -5,7 +5,7 @@ A server has a class of its own. For a program, this class does what the service
     start, files, once        how it starts (commands.py)
     ready, setup, leader      the adapter's own requests
     operations                the requests of clients (http/operations.py)
-    actions                   those of an administrator
+    actions                   the requests of an administrator
     get, command              the queries of `[expect]`
 """
 
@@ -52,7 +52,7 @@ class OnceProgram(msgspec.Struct, frozen=True):
 
     command: ExternalCommand
     files: dict[str, str]
-    """As in `ProgramOptions`."""
+    """The template of each configuration file, by its name in the data folder."""
 
 
 class ProgramOptions(HttpOptions, frozen=True):
@@ -69,10 +69,11 @@ class ProgramOptions(HttpOptions, frozen=True):
     addresses: dict[str, str] = {}
     """The values of placeholders for other services, such as `{db:5432}`."""
     actions: dict[str, RequestTemplate] = {}
-    """Those that are requests, by name."""
+    """The administrator's actions that are HTTP requests, by name."""
     once_before_start: list[OnceProgram] = []
+    """The `once` programs that this node runs before its own program starts."""
     once_before_setup: list[OnceProgram] = []
-    """Those whose `after` names this program."""
+    """The `once` programs whose `after` names this program. They run as soon as it answers, before its `setup`."""
 
 
 class Program(System):
@@ -90,8 +91,10 @@ class Program(System):
         self.working_folder = options.folder and fill_text(options.folder, self._values)
         self._session = HttpSession(options, self._values, timeout)
         self._operations = self.operations_class(options)
-        self._due_before_setup = options.once_before_setup  # Empty once they have run, since `setup` may be repeated.
-        self.leader_answer: dict[str, str] = {}  # What `term_led` has last compared.
+        # `setup` may be called again, so it clears this list once the programs have run.
+        self._due_before_setup = options.once_before_setup
+        # The values that may name the leader, from the last response that `term_led` got.
+        self.leader_answer: dict[str, str] = {}
         self._first_asked_s: float | None = None  # When `is_ready` was first called: the program had just started.
 
     # Starting the node
@@ -103,7 +106,7 @@ class Program(System):
             self._run_once(self.options.once_before_start)
 
     def start(self) -> list[list[str]]:
-        """Return the command of the program; none if it already runs."""
+        """Return a list with the program's one command, or an empty list if the user runs the service."""
         self._write_files(self.options.files)
         command = fill_command(self.options.start, self._values, self.node, self.options.member)
         return [command] if command else []
@@ -113,7 +116,7 @@ class Program(System):
         return self._session
 
     def _run_once(self, programs: list[OnceProgram]) -> None:
-        for program in programs:  # All files first, because the programs share them.
+        for program in programs:  # Write all files before any program runs, because the programs share them.
             self._write_files(program.files)
         for program in programs:
             command = program.command
@@ -142,8 +145,8 @@ class Program(System):
                     error.status = error.__cause__.status
                 raise
             response = session.get_ready_url(values)
-        # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
-        # may need it in order to start.
+        # Close our idle connection. A single-threaded server would otherwise stay busy with that connection, and could
+        # not answer its peers, which may need an answer in order to start.
         session.close()
         if not self._shows_readiness(response):
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
@@ -173,7 +176,7 @@ class Program(System):
         """
         if self._due_before_setup:
             self._require_answer(session)
-            session.close()  # A single-threaded server must be free for them.
+            session.close()  # A single-threaded server must be free to answer the `once` programs.
             try:
                 self._run_once(self._due_before_setup)
             except Refused as error:
@@ -215,7 +218,10 @@ class Program(System):
         session.secret_exchange("its request", request, response).raise_unless_succeeded()
 
     def term_led(self, session: HttpSession) -> int | None:
-        """Return this node's term, the number of its period of leadership, or None if the `leader` request fails."""
+        """Return the term in which this node leads, or None if its response says that it does not lead.
+
+        A term is the number of a period of leadership.
+        """
         request = self.options.leader
         assert request is not None, "the driver asks only a service that tells who leads"
         values = session.logged_in_values()
@@ -236,7 +242,11 @@ class Program(System):
         return self._operations.perform, [operation]
 
     def query(self, session: HttpSession, query: HttpQuery | CommandQuery | SqliteQuery | LeaderQuery) -> list[object]:
-        """Return the values in the response to a GET request, the lines that a command prints, or paths."""
+        """Return the results of a query.
+
+        Depending on the type of the query, they are the values in an HTTP response, the lines that a command prints, a
+        description of the response to the `leader` request, or the paths of SQLite files.
+        """
         match query:
             case HttpQuery(url_path, json_path):
                 return self._query_http(session, url_path, json_path)
@@ -257,7 +267,7 @@ class Program(System):
         return sqlite_files.written_since(since_s, among or self._places())
 
     def _places(self) -> set[str]:
-        """Return the program's folders, the paths in its settings, and the files that it has open."""
+        """Return where to look for SQLite files: the program's folders, the paths in its settings, its open files."""
         words = fill_command(self.options.start, self._values, self.node, self.options.member)
         named = [f"/{path}" for word in (*words, *self.environment.values()) for path in ABSOLUTE_PATH.findall(word)]
         opened = [file for file, _mode in open_files(descendants(os.getpid()))]

@@ -17,7 +17,7 @@ Job = Callable[[], object]
 
 
 HIGH_LOAD_PER_S = 1000
-"""From this many operations per second on, the threads are pinned."""
+"""From this many operations per second on, `PinningUnderLoad` pins all threads to one CPU."""
 
 SAMPLE_OPERATIONS = 200
 """The rate is measured over this many operations, so that a short burst does not count."""
@@ -77,7 +77,7 @@ class PinningUnderLoad:
     6,000 with it.
 
     On one CPU, a thread that is woken would interrupt the thread that holds the GIL, only to wait for it. Linux's
-    policy SCHED_BATCH prevents that, which gives another tenth.
+    policy SCHED_BATCH prevents that, which raises the rate by another tenth.
 
     Pinning has a price: the adapter can no longer move away from a CPU that another process occupies, and that wait
     would count as the service's latency. So it begins only under a load at which the handovers cost more.
@@ -102,7 +102,10 @@ class PinningUnderLoad:
 
 
 def _pin_all_threads() -> None:
-    """Bind the threads to one CPU. Later threads inherit that. The service has already started, and keeps all CPUs."""
+    """Bind all threads of this process to one CPU.
+
+    Threads that start later inherit the binding. The service does not, because it has already started.
+    """
     if sys.platform != "linux":
         return
     cpus = sorted(os.sched_getaffinity(0))

@@ -134,8 +134,8 @@ class ConnectionPool:
     async def acquire(self, first_call: Callable[..., None], *arguments: Any) -> BackendConnection:
         """Return a connection on which `first_call` has succeeded.
 
-        Idle connections may have broken in a server crash, and are skipped. Raises ConnectionLost if a new one fails
-        too.
+        An idle connection may have broken in a server crash. If the call loses its connection, we therefore try the
+        next idle connection, and at last a new one. Raises ConnectionLost if the new connection fails too.
         """
         await self._free_slots.acquire()
         is_acquired = False

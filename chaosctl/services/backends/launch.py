@@ -18,17 +18,20 @@ from chaosctl.services.servers.system import load_system
 def database_address(kind: str, folder: Path) -> str:
     """Return where a database with this data folder shall listen."""
     if sys.platform == "linux":
-        # An abstract socket, because not all threads see a small disk that is mounted on the folder. The colon makes it
-        # look like a Windows path, so psycopg tries no DNS lookup.
+        # Use an abstract socket, which has no file. A small disk may be mounted on the folder, and not all threads see
+        # that mount. The colon makes the name look like a Windows path, so psycopg tries no DNS lookup.
         return f"@:chaosctl-{secrets.token_hex(8)}"
-    if kind == "postgresql":  # It names the file itself.
+    if kind == "postgresql":  # PostgreSQL takes a folder, and chooses the name of the socket file itself.
         return str(short_path(folder))
     return str(short_path(folder) / "socket")
 
 
 @dataclass(frozen=True)
 class BackendServer:
-    """The runner's `BackendKind`: PostgreSQL, MariaDB or Redis with its data in `folder`, where Redis also listens."""
+    """A PostgreSQL, MariaDB or Redis server, as the runner's protocol `BackendKind` describes it.
+
+    The server keeps its data in `folder`. Redis has its socket there too.
+    """
 
     kind: str
     folder: Path
@@ -49,6 +52,7 @@ class BackendServer:
 
     @property
     def promise(self) -> str:
+        """A description of what the broker keeps through a crash, or "" for a database."""
         return DURABILITY_PROMISES[self.options["sync"]] if self.kind == "redis" else ""
 
     def create_data(self, template: Path | None) -> None:

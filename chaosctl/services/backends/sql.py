@@ -5,7 +5,8 @@ event if and only if the server has made the change durable. That must hold even
 and the report. So the event is *held* back, and stored until it has been sent:
 
 - A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
-  restart if necessary. A scan waits for the events of what it may have read, because the run may end right after it.
+  restart if necessary. A scan may see the writes of a commit whose events have not been sent yet. It then waits for
+  those events, because the run may end right after the scan.
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
   `IntentLog` (intent_log.py).
 
@@ -34,10 +35,13 @@ from chaosctl.services.backends.intent_log import IntentLog, Step
 T = TypeVar("T")
 
 MAX_TRANSACTIONS = 16
-"""Concurrent transactions; further ones wait. PostgreSQL accepts 100 connections by default."""
+"""How many transactions run at once, while further ones wait. PostgreSQL accepts 100 connections by default."""
 
 MAX_FINISHERS = 4
-"""A separate pool, so that a prepared transaction can finish while all other connections wait for its locks."""
+"""The size of the pool whose connections commit or roll back prepared transactions.
+
+The pool is separate, so that a prepared transaction can finish while all other connections wait for its locks.
+"""
 
 
 class SqlDatabase:
@@ -55,13 +59,15 @@ class SqlDatabase:
         self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
 
         self._sent_event_keys: list[str] = []  # The rows of events that have been sent. The next commit deletes them.
-        # The commits under way, with the keys that they write. Each is set when its events are sent, or it has failed.
+        # A `trio.Event` for each commit under way, with the keys that the commit writes. The `trio.Event` is set when
+        # the commit has sent its durable events, or has failed.
         self._unreported_commits: dict[trio.Event, set[str]] = {}
 
         # The state of two-phase commit.
         self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
         self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
-        self._busy_gids: dict[str, trio.Event] = {}  # Each is set when the statement in progress ends.
+        # The gids that have a statement in progress, each with a `trio.Event` that is set when the statement ends.
+        self._busy_gids: dict[str, trio.Event] = {}
 
         self._transaction_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
         self._finisher_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
@@ -138,7 +144,8 @@ class SqlDatabase:
         self._sent_event_keys = []
         await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
 
-        # No scan waits for a deletion: the relay would then send a message again that has been confirmed meanwhile.
+        # A scan that reads one of these keys waits until we have sent our events. Deleted keys are left out. Otherwise
+        # the relay of an outbox could wait while a confirmed message is deleted, and then send that message again.
         reported = trio.Event()
         self._unreported_commits[reported] = {key for key, value in transaction.writes.items() if value is not None}
         try:
@@ -158,7 +165,11 @@ class SqlDatabase:
                 await reported.wait()
 
     async def _send_commit(self, transaction: "SqlTransaction", event_keys: list[str]) -> None:
-        """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed."""
+        """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed.
+
+        If the connection breaks, we look for the rows of the transaction's events, which `event_keys` names. Those rows
+        exist if and only if the transaction has committed.
+        """
         transaction.is_over = True
         is_usable = False
         try:

@@ -33,7 +33,8 @@ class StreamStore:
         self._incarnation = incarnation
         self._role = role
         self._connection = self._new_connection()
-        self._entry_ids: dict[str, list[bytes]] = {}  # What Redis has. A retried write can leave several for a key.
+        # The IDs of the stream entries that Redis has for each key. A retried write can leave several for one key.
+        self._entry_ids: dict[str, list[bytes]] = {}
         self._cache: dict[str, bytes] = {}  # What the role sees.
         self._dirty: dict[str, bytes | None] = {}  # What the next sync writes. None deletes a key.
         self._sync_lock = trio.Lock()
@@ -86,7 +87,7 @@ class StreamStore:
             await self._write_until_answered(changes)
             is_written = True
         finally:
-            if not is_written:  # Cancelled: the next sync writes it.
+            if not is_written:  # We were cancelled, so put the changes and events back for the next sync.
                 self.held = held + self.held
                 self._dirty = changes | self._dirty
                 self._replace_connection()

@@ -6,8 +6,8 @@ of a stream is its backlog. If Redis loses a stream in a crash, the next read cr
 Delivery is at least once: a message that its consumer does not acknowledge in time comes again. These messages bypass
 the runner's network, so message faults and partitions do not affect them.
 
-Publishing and acknowledging each pass a point. A crash just before the acknowledgement makes a consumer handle a
-message twice.
+Publishing and acknowledging each have a *point*, a named place at which an experiment can crash the node. For example,
+a crash just before the acknowledgement makes a consumer handle a message twice.
 """
 
 from collections.abc import Awaitable, Callable
@@ -125,7 +125,8 @@ def create_queue(client: Client, queue: str) -> None:
     try:
         client.xgroup_create(queue, GROUP, id="0", mkstream=True)
     except ResponseError as error:
-        if not str(error).startswith("BUSYGROUP"):  # The group exists.
+        # BUSYGROUP only means that the group exists already.
+        if not str(error).startswith("BUSYGROUP"):
             raise
 
 
@@ -145,7 +146,8 @@ def fetch(client: Client, queue: str) -> list[QueuedMessage]:
             response = client.xreadgroup(GROUP, CONSUMER, {queue: ">"}, count=FETCH_BATCH_SIZE, block=FETCH_WAIT_MS)
             entries = _stream_entries(response)
     except ResponseError as error:
-        if not str(error).startswith("NOGROUP"):  # Redis has lost the stream.
+        # NOGROUP means that Redis has lost the stream, which we then create again.
+        if not str(error).startswith("NOGROUP"):
             raise
         create_queue(client, queue)
         return []
@@ -159,7 +161,11 @@ def acknowledge(client: Client, queue: str, entry_id: bytes) -> None:
 
 
 def _stream_entries(response: Any) -> list[Any]:
-    """Return the entries of the one stream that was read: a list of pairs (RESP2) or a dict of lists (RESP3)."""
+    """Return the entries in a response to XREADGROUP for one stream.
+
+    The shape of the response depends on the version of Redis's protocol. It is `[(stream, entries)]` in RESP2, and
+    `{stream: [entries]}` in RESP3.
+    """
     if isinstance(response, dict):
         batches = [batch for stream_batches in response.values() for batch in stream_batches]
     else:

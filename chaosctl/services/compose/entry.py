@@ -17,13 +17,16 @@ OTHER_PROTOCOL_PORTS |= {image.port for image in SERVER_IMAGES.values()}
 """Ports that speak no plain HTTP: those of mail, TLS, brokers and databases."""
 
 DEBUGGER_PORTS = {2345, 5005, 5678, 9229, 35729}
-"""Applications use these for HTTP too. Such a port is taken for a debugger's only beside another one."""
+"""The usual ports of debuggers.
+
+Applications use them for HTTP too, so we skip such a port only if its service has another plausible port.
+"""
 
 Item = TypeVar("Item")
 
 
 class Choice(NamedTuple):
-    """A service with a value for its `ready`."""
+    """A possible entry: the name of a service, and the URL for its key `ready`, such as "http://{listen:8080}"."""
 
     service: str
     ready: str
@@ -44,7 +47,11 @@ def entry_choices(tables: Mapping[str, TomlTable], services: Mapping[str, Compos
 
 
 def ranked_programs(tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService]) -> list[str]:
-    """Return the programs that may be the entry. Where nothing else tells them apart, they keep the file's order."""
+    """Return the programs that may be the entry, the likeliest first.
+
+    A program is likelier if the project builds its image, and next if it uses a service that stores data. Programs that
+    are equal in both keep the order of the file.
+    """
     stores = {name for name, table in tables.items() if stores_data(services[name], table.get("kind"))}
 
     def rank(name: str) -> tuple[bool, bool]:
@@ -56,7 +63,11 @@ def ranked_programs(tables: Mapping[str, TomlTable], services: Mapping[str, Comp
 
 
 def http_addresses(service: ComposeService) -> list[str]:
-    """Return the possible values of `ready`. A port that the health check asks over HTTP is certain."""
+    """Return a URL for each port at which a service may serve HTTP, as values for its key `ready`.
+
+    If the health check sends an HTTP request to one of the ports, we take that port. Otherwise we take all ports that
+    are not known for another protocol.
+    """
     check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
     checked_ports = [int(port) for port in re.findall(r"http://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)", check)]
     ports = service.published_ports or service.exposed_ports or checked_ports

@@ -23,11 +23,11 @@ class Image(NamedTuple):
     """A published image, and what a Dockerfile puts on top of it."""
 
     base: str
-    """Such as "docker.io/bitnami/redis:7"."""
+    """The full name of the published image, such as "docker.io/bitnami/redis:7"."""
     command: tuple[str, ...] = ()
     """The words of the Dockerfile's own CMD."""
     environment: tuple[tuple[str, str], ...] = ()
-    """The Dockerfile's own ENV."""
+    """The name and the value of each variable that the Dockerfile sets with ENV."""
 
     @property
     def name(self) -> str:
@@ -46,7 +46,7 @@ def image_of(service: ComposeService) -> Image:
 
 @cache
 def default_programs(image: str) -> list[str]:
-    """Return the first words of an image's ENTRYPOINT and CMD, or none if no engine has it."""
+    """Return the first word of an image's ENTRYPOINT and of its CMD, or [] if Docker cannot inspect the image."""
     command = ["docker", "image", "inspect", "--format", "{{json .Config}}", "--", image]
     with suppress(OSError, subprocess.SubprocessError, ValueError):
         output = subprocess.check_output(command, stderr=subprocess.DEVNULL, timeout=INSPECT_TIMEOUT_S)
@@ -63,6 +63,7 @@ def _built_image(dockerfile: str, build: Settings) -> Image:
     def value_of(variable: re.Match[str]) -> str:
         return arguments.get(variable["name"]) or variable["default"] or ""
 
+    # Each FROM begins a stage, which may build on an earlier stage. A stage without `AS name` has the key "".
     stages = {"": Image("")}
     stage = ""
     for instruction, raw_text in _INSTRUCTION.findall(_LINE_CONTINUATION.sub(" ", dockerfile)):

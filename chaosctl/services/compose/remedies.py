@@ -1,7 +1,9 @@
 """Says how a project with unsafe services can be tested: with a second Compose file that undoes their settings.
 
-Nothing in a Compose file tells a tool from a worker, and a search without the worker would pass. So every container
-stays, and only the user leaves one out.
+A service is *unsafe* if its settings let it touch real data on this machine, as `privileged` does (safety.py).
+
+We do not simply skip such a container. A Compose file does not say whether it is an optional tool or a worker that the
+application needs, and a search without the worker would wrongly pass. So only the user may leave a container out.
 """
 
 from collections.abc import Mapping
@@ -16,11 +18,14 @@ class Remedies(NamedTuple):
     """What makes all services of a project safe at once."""
 
     reasons: list[str]
-    """A sentence for each unsafe service."""
+    """For each unsafe service, a sentence that says why it is unsafe."""
     skipped: list[str]
-    """The services of a `provider`. They are no containers, so nothing is left of them without that key."""
+    """The services that must be skipped, because they have the key `provider`.
+
+    Such a service is not a container, so nothing would be left to start if the second file undid that key.
+    """
     second_file: str
-    """Its content, or "" if none is needed."""
+    """The text of the Compose file that undoes the unsafe settings, or "" if no such file is needed."""
 
 
 def remedies_for(services: Mapping[str, ComposeService], project: ComposeProject) -> Remedies:

@@ -6,6 +6,9 @@ Each service of the project gets a table, and the keys that the experiment file 
     migrate = { once = true, container = { service = "migrate", needs = ["db"], uses = ["db"] } }
     api = { replicas = 2, ready = "http://{listen:8080}", container = { ... } }
 
+`needs` lists the services that must start first, and `uses` the services that this one may call. In the end, each
+`container` moves to `[generated.containers]`, because it is not a key that users write.
+
 The experiment that a run saves has all these tables, so it can be checked again without Docker. They hold no secrets.
 
 This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
@@ -41,7 +44,7 @@ from chaosctl.support.masking import expand
 from chaosctl.support.text import shell_argument
 
 START_TIMEOUT_S = 60.0
-"""For a container, unless its health check allows more."""
+"""How long a container may take to become ready. It gets longer if its health check allows more time."""
 
 ONCE_TIMEOUT = "5m"
 
@@ -56,7 +59,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         return
     own_tables = service_tables(system)
     containers = generated_table(data, "containers")
-    if own_tables and own_tables.keys() <= containers.keys():  # A run has saved this experiment.
+    # An experiment that a run has saved has all its tables already.
+    if own_tables and own_tables.keys() <= containers.keys():
         return
 
     if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not own_tables:
@@ -77,7 +81,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         diagnostics.add(("system", "compose"), "\n  ".join([*remedies.reasons, advice]))
     diagnostics.raise_if_any()
 
-    if system.get("services", {}) != own_tables:  # Something there is no table, which validation reports.
+    # `own_tables` lacks any entry of `services` that is not a table. Stop then, and let validation report the entry.
+    if system.get("services", {}) != own_tables:
         return
     tables = {name: _merge(table, own_tables.get(name, {})) for name, table in derived_tables.items()}
     _add_http_addresses(tables, services, data.get("workload"), diagnostics)
@@ -86,7 +91,8 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
         _add_command_before_start(name, tables, own_tables.get(name, {}).get("start_timeout", ONCE_TIMEOUT))
     for name, table in tables.items():
         containers[name] = table.pop("container")
-        if "container" in own_tables.get(name, {}):  # It is no key of a service, which validation reports.
+        # Users may not write `container`. If the file has that key, put it back, so that validation reports it.
+        if "container" in own_tables.get(name, {}):
             table["container"] = own_tables[name]["container"]
     system["services"] = tables
 
@@ -124,7 +130,7 @@ def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject
 
 
 def _note_remote_volumes(services: dict[str, ComposeService], project: ComposeProject) -> None:
-    """Name the volumes whose content is somewhere else than in the engine, such as on NFS."""
+    """Warn of each volume whose content is kept outside Docker, such as on NFS, because it will start empty."""
     for service in services.values():
         for volume in service.volumes:
             name = volume.get("source")
@@ -135,7 +141,10 @@ def _note_remote_volumes(services: dict[str, ComposeService], project: ComposePr
 
 
 def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str:
-    """Return one command. A `--set` replaces the whole list, so each repeats what the experiment has there."""
+    """Return the advice that tells the user how to apply all remedies with one command.
+
+    A `--set` replaces a whole list, so each `--set` repeats the items that the experiment already has in that list.
+    """
     steps, settings = [], []
     if remedies.second_file:
         second_file = free_file_name(folder)
@@ -220,6 +229,7 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
     if kind := kind_of(service, project):
         table["kind"] = kind
     elif not (service.published_ports or service.settings.get("restart") in ("always", "unless-stopped")):
+        # Nothing shows that this program keeps running. It may be a migration, which only its first start will tell.
         table["container"]["may_finish"] = True
     if kind == "redis" and not has_append_only_file(service):
         table["options"] = {"sync": "default"}
@@ -231,7 +241,10 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
 
 
 def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
-    """Return a table with the file's keys on top. `kind = ""` says that a service is no server."""
+    """Return the derived table of a service, overridden by the keys of the experiment file.
+
+    With `kind = ""`, the user says that the service is not a server, so the result has no `kind`.
+    """
     own = {key: value for key, value in own.items() if key != "container"}
     if own.keys() & {"once", "kind"}:
         derived["container"].pop("may_finish", None)
@@ -255,7 +268,10 @@ def _time_until_unhealthy_s(service: ComposeService) -> float:
 
 
 def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
-    """Assume that any program may use a server or a stub that none mentions: its address may be in their code."""
+    """Add each server or stub that no program mentions to the `uses` of all programs.
+
+    Its address may be written in a program's code, where we cannot see it.
+    """
     programs = [tables[name] for name in programs_among(tables)]
     for name, table in tables.items():
         is_mentioned = any(name in program["container"]["uses"] for program in programs)
@@ -265,7 +281,11 @@ def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
 
 
 def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_timeout: object) -> None:
-    """Add a service with `once` for a program's `before_start`. All wait for it, except those that it needs itself."""
+    """Add a `once` service that runs the command in a program's `before_start`, such as a migration.
+
+    The command may need the servers and the program's dependencies, so those services do not wait for it. All other
+    services start only after the command has finished.
+    """
     table = tables[name]
     command = table.get("before_start")
     if not isinstance(command, list) or not _as_texts(command):
@@ -296,7 +316,11 @@ def _add_command_before_start(name: str, tables: dict[str, TomlTable], start_tim
 def _add_http_addresses(
     tables: dict[str, TomlTable], services: dict[str, ComposeService], workload: object, diagnostics: Diagnostics
 ) -> None:
-    """Give `ready` to each service with requests. If there is none, give it to the one that publishes an HTTP port."""
+    """Fill in `ready` for the services that get HTTP requests.
+
+    These are the services whose tables declare requests, the services that the workload addresses, and the entry
+    (entry.py). If the file names no entry, we take the only plausible one, or raise BadInput to ask the user.
+    """
     for name, table in tables.items():
         addresses = http_addresses(services[name])
         if any(table.get(key) for key in ("operations", "setup", "entry")) and len(addresses) == 1:
@@ -315,7 +339,8 @@ def _add_http_addresses(
     choices = [choice for choice in entry_choices(tables, services) if choice.service not in addressed]
     if len(choices) == 1:
         tables[choices[0].service]["ready"] = choices[0].ready
-    elif choices or addressed.keys().isdisjoint(programs):  # A scenario that addresses a program can do without one.
+    # Ask the user. If we have no choice to offer and the scenario addresses a program itself, it needs no entry.
+    elif choices or addressed.keys().isdisjoint(programs):
         diagnostics.add(("system", "compose"), _question_for_entry(choices, tables, services))
         diagnostics.raise_if_any()
 

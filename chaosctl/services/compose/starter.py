@@ -1,7 +1,8 @@
 """Writes the experiment file for a Compose project.
 
-Its opening only names the Compose file. `chaosctl explore compose.yaml -- pytest` uses no more than that.
-`chaosctl new application` adds a scenario and what chaosctl has recognised, for the user to change.
+The first lines of that file only name the Compose file, and `chaosctl explore compose.yaml -- pytest` needs no more.
+For `chaosctl new application`, this module adds an example of a scenario, and what chaosctl has recognised about each
+service, so that the user can change both.
 """
 
 from collections.abc import Iterator

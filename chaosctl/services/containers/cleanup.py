@@ -2,14 +2,14 @@
 
 Each has a label with the name of its *owner*, which is one process of chaosctl. There are three lines of defence:
 
-1. The owner removes its own when it exits.
-2. If it is killed, a clean-up process sees its pipe close, and removes them.
-3. If that is killed too, they are *orphans*, and the next owner on the same engine removes them.
+1. The owner removes what it has created when it exits.
+2. If the owner is killed, a clean-up process sees the pipe from the owner close, and removes those things.
+3. If that process is killed too, the things are *orphans*, and the next owner on the same Docker engine removes them.
 
 An owner shows that it lives with a *lease*: a container that ends when its stdin closes. A process ID would not do,
 because owners may run in containers of their own. The lease is the first thing that an owner creates.
 
-Several owners may use one image. Each has a tag on it that begins with its name, and removes only that tag.
+Several owners may use one image. Each owner tags the image with its own name, and later removes only that tag.
 """
 
 import atexit
@@ -43,10 +43,13 @@ MAX_REMOVAL_ROUNDS = 20
 ROUND_PAUSE_S = 0.5
 
 LATE_CREATION_S = 2.0
-"""The engine finishes a request whose sender was killed. The clean-up process looks again after this time."""
+"""How long the clean-up process waits before it cleans up a second time.
+
+The engine finishes a request even if its sender was killed, so a container may appear after the first clean-up.
+"""
 
 MAX_LEASE_START_S = 60
-"""A lease that was created longer ago, and has not started, never will."""
+"""How long a lease may take to start. If it has not started by then, its owner counts as dead."""
 
 
 class Owner:
@@ -58,7 +61,7 @@ class Owner:
         self.labels = {OWNER_LABEL: self.name}
         self.folder = _folder_of(self.name)
         self._lease: subprocess.Popen[bytes] | None = None
-        # In a process group of its own, because a terminal's Ctrl-C is for the runner.
+        # The clean-up process gets its own process group, so that a Ctrl-C in the terminal does not end it.
         command = python_command(__name__, self.name)
         self._clean_up = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0
@@ -98,7 +101,11 @@ class Owner:
         return await self.run_docker("compose", *options, name, *arguments, stdin=text.encode())
 
     async def run_docker(self, *arguments: str, stdin: bytes = b"") -> tuple[int, str]:
-        """Run `docker`, and return its status and output. The clean-up process can end it, so it creates no more."""
+        """Run `docker`, and return its exit status and its output.
+
+        The command joins the process group of the clean-up process. If the owner is killed, that process can thus end
+        the command before it creates anything more.
+        """
         result = await trio.run_process(
             ["docker", *arguments],
             stdin=stdin,
@@ -152,14 +159,15 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     sys.stdin.read()
-    os.killpg(0, signal.SIGTERM)  # The owner's `docker` commands, such as a build.
+    os.killpg(0, signal.SIGTERM)  # End the owner's `docker` commands, such as a build.
     _remove_owner(sys.argv[1])
     time.sleep(LATE_CREATION_S)
     _remove_owner(sys.argv[1])
 
 
 def _remove_orphans(engine: Engine) -> None:
-    # List the things before the leases. An owner that starts in between is then not seen at all.
+    # List the things before the leases. An owner creates its lease first, so if we see a thing of a living owner, we
+    # will see its lease too.
     filters = {"label": OWNER_LABEL}
     things = [*engine.networks(filters=filters), *(engine.volumes(filters=filters)["Volumes"] or ())]
     things += engine.containers(all=True, filters=filters)

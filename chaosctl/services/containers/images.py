@@ -1,11 +1,11 @@
 """Builds or pulls the images that the engine lacks for a run. Raises RunError, or the engine's OSError.
 
-A service with `build` gets a tag of our own, so that the user's images stay as they are. The tag is a digest of the
-settings, so services with the same `build` share one image.
+A service with `build` gets a tag of our own, so that the user's images stay as they are. The tag contains the *recipe*,
+a digest of the build settings, so services with the same `build` share one image.
 
-Runs side by side share it too. One builds, and the others wait and then add their own tags. The engine removes an
-image with its last tag. A run takes only an image whose build began after its own command did: an older one may have
-code that the user has changed since.
+Concurrent runs share the image too. One run builds it, and the others wait and then add their own tags. The engine
+removes the image when its last tag is removed. A run adopts an image only if the build began after the user started the
+run's command, because an older image may have code that the user has changed since.
 """
 
 import hashlib
@@ -29,17 +29,17 @@ from chaosctl.support import progress
 from chaosctl.support.errors import RunError
 
 ANCHOR_IMAGE = "python:3-alpine"
-"""Pulled only if the engine has no other image of Python."""
+"""The image for the containers that run anchor.py. We pull it only if the engine has no recent image of Python."""
 
 RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
 
 RECIPE_LABEL = "chaosctl.recipe"
-"""Has the digest of the settings, and the time at which the build began."""
+"""The label in which an image has its recipe and, after a space, the time at which its build began."""
 
 LOCK_POLL_S = 0.1
 
 START_TIME_FIELD = 19
-"""In /proc/PID/stat, counted from the field after the program's name."""
+"""The index of a process's start time in /proc/PID/stat, counted from the field after the program's name."""
 
 
 async def image_for_anchors(engine: Engine, owner: Owner) -> str:
@@ -71,7 +71,10 @@ async def images_for_services(engine: Engine, owner: Owner, project: IsolatedPro
 
 
 def _builder_of(service: ComposeService, project: ComposeProject) -> ComposeService | None:
-    """Return the service whose `build` makes the image of this one, which may be another service."""
+    """Return the service whose `build` makes the image of `service`, or None if the image must be pulled.
+
+    The builder is usually `service` itself, but a service may also name the image that another service builds.
+    """
     if "build" in service.settings:
         return service
     image = service.settings.get("image", "").removesuffix(":latest")
@@ -115,7 +118,10 @@ def _adopt_image(engine: Engine, owner: Owner, recipe: str) -> bool:
 
 
 def _command_start_time() -> float:
-    """Return when the user's command began, on the clock of `time.time`. This process may be a worker of it."""
+    """Return when the user started chaosctl, on the clock of `time.time`.
+
+    This process may be a worker that started later. The environment then names the process of the user's command.
+    """
     if sys.platform != "linux":
         raise NotImplementedError
     status = Path("/proc", os.environ.get(COMMAND_PID_VARIABLE, "self"), "stat").read_bytes()

@@ -8,8 +8,11 @@
     a bind mount                               a copy, if the container could write to it (files.py)
     `build`                                    an image with a tag of our own (images.py)
 
-Only keys that are known to be harmless are taken over. `unsafe_settings` finds those that reach beyond a project,
-and such a service never gets here.
+An *anchor* is a small container that owns the network of a node, so that the network survives when the node's own
+container crashes (anchor.py).
+
+We copy only the keys that are known to be harmless. A service whose settings reach beyond its project never gets here,
+because `unsafe_settings` finds those settings when the experiment is loaded.
 """
 
 from collections.abc import Callable, Mapping
@@ -31,7 +34,10 @@ NETWORK_KEYS = ("hostname", "domainname", "extra_hosts")
 """The keys of a service that its anchor gets."""
 
 HEALTH_INTERVAL = "24h"
-"""The engine need not run health checks. An adapter runs them when it waits for a start, and far more often."""
+"""An interval so long that the engine practically never runs a health check.
+
+The adapter runs the check itself while it waits for a start, and does so far more often than the engine would.
+"""
 
 
 @dataclass(frozen=True)
@@ -51,13 +57,17 @@ class IsolatedProject:
         return f"{self.name}.{node}"  # No node has a dot in its name, so this is no container's name.
 
     def anchor_socket(self, node: str) -> str:
-        """Return the path of an anchor's Unix socket. It has a number, because such a path must be short."""
+        """Return the path of an anchor's Unix socket. Such a path must be short, so the file's name is a number."""
         return str(self.socket_folder / str(list(self.services).index(node)))
 
     def compose_file(
         self, images: Mapping[str, str], anchor_image: str, socket_source: Path, source_of: Callable[[Mount], Path]
     ) -> Settings:
-        """Return our Compose file. `images` is by the user's service. A *source* is a path as the engine sees it."""
+        """Return the content of our Compose file.
+
+        `images` has the image of each service, by its name in the user's project. `socket_source` is the folder of the
+        sockets, and `source_of` returns the path to mount. Both give paths as the engine sees them.
+        """
         services = {}
         for node, service in self.services.items():
             mounts = [_bind(source_of(mount), mount) for mount in service.mounts]
@@ -130,7 +140,10 @@ class IsolatedProject:
 
 
 def _sysctls(service: Settings, *, of_network: bool) -> Settings:
-    """Return the kernel settings that belong to the network, and so to the anchor, or else all others."""
+    """Return a service's kernel settings for the network if `of_network` is set, and otherwise its other settings.
+
+    The two are split because the anchor owns the network.
+    """
     return {name: value for name, value in service.get("sysctls", {}).items() if name.startswith("net.") == of_network}
 
 
@@ -138,5 +151,6 @@ def _bind(source: Path, mount: Mount) -> Settings:
     bind = {"type": "bind", "source": str(source), "target": str(mount.target), "read_only": not mount.is_writable}
     if not mount.selinux:
         return bind
-    # Never "Z": replicas share a copy, and a label for one container would lock out the others.
+    # Always use SELinux's shared label "z". Replicas mount the same copy, and the private label "Z" would let only one
+    # of them in.
     return bind | {"bind": {"selinux": "z", "create_host_path": True}}

@@ -1,7 +1,8 @@
 """The router of services. It carries only what clients and adapters say to each other.
 
-Services reach each other through sockets. In an application, `Traffic` labels and logs that traffic, so this router
-hands it the messages of clients too. A fault can then wait for either kind.
+Services reach each other through sockets. In an application, `Traffic` logs their messages, and gives each a label such
+as "COMMIT". This router hands the messages of clients to `Traffic` too, so that a fault can wait for a client's message
+just as for a message between services.
 """
 
 from functools import partial
@@ -14,13 +15,13 @@ from chaosctl.services.requests.traffic import Traffic
 
 
 class AdapterRouter(Router):
-    """Also measures how much time the adapter adds to each operation, so that latencies can leave it out."""
+    """A router that also measures the time that an adapter adds to each operation, so that latencies can omit it."""
 
     labeller: Traffic | None = None
-    """If it is set, it logs the messages of clients as it does those between services, and shows them to the faults."""
+    """The `Traffic` that labels and logs messages, and shows them to the faults. None if the run has no labels."""
 
     def label_with(self, traffic: Traffic) -> None:
-        """Call this before the faults are built, which ask for `has_labels`."""
+        """Let `traffic` label the messages. Call this before the faults are built, because they read `has_labels`."""
         self.labeller = traffic
         self.has_labels = True
 

@@ -1,8 +1,9 @@
 """Runs a step that crashes a node at points of its file handling (`node/file_points.py`).
 
-Such a step is a *chain* of faults at one node: perhaps an action, and then crashes. Each point is armed before the
-fault in front of it takes its course, so a crash can hit that action, or the recovery from that crash. Meanwhile
-clients write as fast as the system answers, because most programs take a snapshot after a number of writes.
+Such a step is a *chain* of faults at one node: perhaps an action, and then crashes. To *arm* a point means to have the
+node crash when it gets there. We arm each point before the preceding action begins, or before the node restarts from
+the preceding crash. So a crash can hit the middle of an action or of a recovery. Meanwhile clients write as fast as the
+system answers, because most programs take a snapshot after a number of writes.
 
 Replicas repair what one of them has lost, and so would hide its bug. With `sole_copy`, they cannot:
 
@@ -12,6 +13,8 @@ Replicas repair what one of them has lost, and so would hide its bug. With `sole
                                          point          clients read
 
 n1 and n3 are a majority, which promises to have every acknowledged write. Only n3 can keep that promise.
+
+The code calls n1 a *laggard*, because it misses the writes, and n2 a *witness*, because it has seen them.
 """
 
 from collections.abc import Callable
@@ -42,8 +45,11 @@ MAX_ROUND_NS = 50 * NS_PER_MS
 """How long a round of writes waits for its answers."""
 
 FIRST_KEYS_NS = 30 * NS_PER_MS
-"""While they wait for a point, clients take new keys after this time, and then after ever longer ones. The crash thus
-finds data of each age that no later write hides, and a long wait still uses few keys."""
+"""How long clients write to their first set of keys while they wait for a point.
+
+They then move on to new keys, and use each set for longer than the last. The crash thus finds data of every age that no
+later write has overwritten, and a long wait still uses few keys.
+"""
 
 KEYS_GROWTH = 1.5
 """Each set of keys is used this many times as long as the one before."""
@@ -59,14 +65,17 @@ def lag_name(step: FaultStep) -> str:
 
 @dataclass
 class PointStep:
-    """One such step, with the parts of its run."""
+    """Runs one chain of faults."""
 
     step: FaultStep
     schedule: Schedule
     recovery: Recovery
     majority: Majority
     is_first: bool
-    """The first step of a run arms its point before clients write fast, because some points come only once."""
+    """Whether this is the first step of its run.
+
+    The first step arms its point before clients write fast, because some points come only once.
+    """
 
     def __post_init__(self) -> None:
         self._clients = self.recovery.clients
@@ -79,7 +88,8 @@ class PointStep:
         """Apply the faults, and return when all nodes are starting again."""
         nodes = self.schedule.resolve(self.step.fault.target or [])
         faults = [fault.model_copy(update={"target": nodes}) for fault in self.step.faults]
-        # A queue keeps its messages, but clients that keep their lock would make the service write nothing.
+        # Clients hold back their dequeues, so that a queue has messages to lose. They do not hold back the release of a
+        # lock, because the service would then have nothing to write.
         self._workload.is_holding = not self._workload.exclusive
         laggards, witnesses = self._other_replicas(nodes)
         lag = self._take_away(laggards, lag_name(self.step))
@@ -92,7 +102,9 @@ class PointStep:
             before = faults[position - 1] if position else None
             later = faults[position + 1 :]
             if not isinstance(crash, Crash) or (later and _is_hit_by(crash, later[0])):
-                continue  # `_crash` starts this fault, once it has armed the point in it.
+                # This is an action or a clean stop that the next crash interrupts. `_crash` starts it in the next
+                # round, after arming the point of that crash.
+                continue
             planned = await self._crash(crash, before, crashed, stops_next=any(map(is_clean_stop, later)))
             if not planned.occurrence_count:
                 break
@@ -104,7 +116,7 @@ class PointStep:
         self._workload.is_holding = True
         self._clients.is_load_paused = False
         await self._restart(crashed)
-        if lag:  # It is still active if the point has not come.
+        if lag:  # The laggards are still down if the node never reached the point.
             self.schedule.end_hold(lag)
         if absence:
             await self._read_from_other_majority()
@@ -115,7 +127,14 @@ class PointStep:
     async def _crash(
         self, crash: Crash, before: FaultTable | None, crashed: PlannedFault | None, *, stops_next: bool
     ) -> PlannedFault:
-        """Arm a crash, let the fault `before` it take its course, and write until the node crashes or never will."""
+        """Arm a crash, and write until the node crashes or the wait for the point times out.
+
+        `before` is the preceding fault of the chain. If it is an action or a clean stop that this crash interrupts, we
+        start it here. `crashed` is the chain's latest crash, from which the node has yet to restart. `stops_next` says
+        whether a clean stop comes later in the chain.
+
+        Return the crash as it was scheduled. Its `occurrence_count` is 0 if the node never reached the point.
+        """
         must_arm_at_once = self.is_first and self.step.fault.file_point
         if not crashed and not must_arm_at_once:
             await self._write_for(BUSY_NS)
@@ -169,7 +188,11 @@ class PointStep:
             self.schedule.end_hold(crashed)
 
     async def _write_for(self, length_ns: int, until: Callable[[], bool] = lambda: False) -> None:
-        """Send rounds of writes. One that is held at the point keeps its place, and must not hold up the others."""
+        """Send rounds of writes for `length_ns`, or until `until()` is true.
+
+        A write may be stuck at the armed point. So a round waits only briefly for its answers, and the next round
+        replaces only the writes that have ended.
+        """
         random = self.recovery.random
         nodes = self._workload.nodes
         end_ns = self._clock.now_ns() + length_ns
@@ -187,7 +210,10 @@ class PointStep:
     # The sole copy.
 
     def _other_replicas(self, nodes: list[str]) -> tuple[list[str], list[str]]:
-        """Return the minority that misses the writes, and the rest. A leader stays at first, to save an election."""
+        """Return the laggards and the witnesses for a crash of `nodes`. Both are empty without `sole_copy`.
+
+        The leader becomes a witness if possible, because taking it down before the writes would cost an election.
+        """
         if not any(isinstance(fault, Crash) and fault.sole_copy for fault in self.step.faults):
             return [], []
         peers = self.majority.peers

@@ -1,7 +1,7 @@
 """The tables and keys that only the file of an application has.
 
-Its clients send the user's own requests, from `operations` or from a scenario. chaosctl does not know what they mean,
-so it judges them by what they cause.
+The clients of an application send the user's own requests, from `operations` or from a scenario. chaosctl does not know
+what these requests mean, so it judges them by what they cause.
 """
 
 from collections.abc import Callable
@@ -72,15 +72,19 @@ class ApplicationLoad(WorkloadTable):
     folder: str | None = None
     """The working directory of the scenario. Default: the folder of the experiment file."""
 
-    # For pydantic, a class variable in place of an inherited field is a constant, and no key. mypy does not know that.
+    # An application's file cannot set the following keys. Overriding an inherited field with a class variable makes
+    # pydantic treat it as a constant, which mypy does not know.
     pinned: ClassVar[bool] = True  # type: ignore[misc]  # Each request names its replica.
-    retries: ClassVar[int] = 0  # type: ignore[misc]  # These repeat reads, and chaosctl does not know which those are.
+    retries: ClassVar[int] = 0  # type: ignore[misc]  # Only reads are retried, and we cannot recognise a read.
     backoff: ClassVar[float] = 0.0  # type: ignore[misc]
     regions: ClassVar[list[str]] = []  # type: ignore[misc]  # Each request is sent from beside the node that gets it.
 
 
 def covers(pattern: str, name: str) -> bool:
-    """Return whether a pattern of `ignore` or `matters` means this table, column or path, or one that contains it."""
+    """Return whether a pattern of `ignore` or `matters` applies to the table, column or path `name`.
+
+    A pattern also applies to the parts of what it matches, so "orders" covers "orders.total".
+    """
     return name == pattern or fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}.*")
 
 

@@ -1,14 +1,19 @@
 """The steps that `chaosctl explore` draws from a seed, after the default plan has passed.
 
 The default plan tries each fault once, in one order. Most published bugs of clusters need a certain history instead,
-such as a node that lags, and then a restart of those that are ahead. So a run draws its steps from three sources:
+such as a node that lags, and then a restart of the nodes that are ahead. So a run draws steps from three sources:
 
 - the default plan, with the nodes in another order. That brings the actions, and the faults of an application;
 - `_Replicas`: faults among the replicas of a service, modelled on Jepsen's analyses and on post-mortems;
 - `_restart_behind_link`: a crash of one service of an application, while a link is disturbed.
 
-A correct system survives each step, because each one ends, and loses nothing that was synced. The plan's `left_out`
-applies too. It selects by name and kind, so a step that needs a promise has the name of the plan's step that needs it.
+Most steps are a single fault. A *pair* is a step with two faults, such as a partition and a restart in the middle of
+it. The field `during` of the step holds the second fault. An *action* is an administrator's command that the experiment
+declares, such as a compaction.
+
+A correct system survives each step, because every fault ends, and loses nothing that was synced. But some systems
+promise less: with promise = "no-fsync", the default plan leaves out its step "power-cut". Such exclusions go by the
+name or the kind of a step (`left_out.py`). The steps here reuse names such as "power-cut", so they are excluded too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -40,13 +45,17 @@ QUICK_S = Range(0.02, 0.4)
 """A node that is down for this long is back before the others miss it."""
 
 NOTICED_S = Range(0.7 * FAILOVER_S, 1.5 * FAILOVER_S)
-"""The run fits those from `FAILOVER_S` on to the measured takeover. A shorter one may end amid an election."""
+"""A node that is away for this long is usually missed by the others.
+
+The range lies on both sides of `FAILOVER_S`. If a node is to be away for at least `FAILOVER_S`, the run extends the
+fault as needed to outlast a takeover by a new leader. A shorter fault keeps its length, so it may end amid an election.
+"""
 
 LAG_S = Range(OUTAGE_S / 2, OUTAGE_S)
 """A node that is away for this long has much to catch up on, and its peers may have given up on it."""
 
 LAG_SHARE = 0.1
-"""The share of the faults of a minority that last for `LAG_S`. They are rare, because they use up the time."""
+"""The chance that a minority stays away for `LAG_S`. It is small, because such long faults use up the run's time."""
 
 WEIGHTS = (1, 1, 4)
 """Each run gives each kind of step one of these weights. A bug may need the same step several times, which an even
@@ -90,8 +99,11 @@ def draw_steps(
 def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
     """Return the reason for each fault that is never drawn, by its name or kind."""
     left_out = left_out_of_plan(experiment, elects=elects)
+    # Nodes that forget their state rely on a majority to remember it. So if they must not all crash at once, a majority
+    # must not crash either.
     if "crash-all" in left_out:
         left_out["restart-majority"] = left_out["crash-all"]
+    # The default plan may skip the links between the replicas of a service, but the drawn steps do hit those links.
     return {name: why for name, why in left_out.items() if why != ONLY_BETWEEN_SERVICES}
 
 
@@ -137,7 +149,8 @@ def _candidates(
         others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
         if elects:
             others += cluster.faults_of_leader()
-        # Many published bugs need one of these, so they must not be as rare as the plan's other steps.
+        # Many published bugs need an action or a change of leader. So these steps of the plan join `others` too,
+        # where they are not limited to `PLAN_SHARE`.
         actions = _actions_without_restart(of_plan, system)
         others += [step for step in of_plan if step.fault.awaits_leaders()]
         others += [*actions, *cluster.actions_in_partitions(actions)]
@@ -151,7 +164,7 @@ class _Replicas:
     nodes: list[str]
     random: Random
     is_alone: bool
-    """Whether the system has no other nodes. Otherwise a partition must leave the links to those alone."""
+    """Whether these replicas are the whole system. If there are other services, a partition must spare their links."""
 
     def network_faults(self) -> Iterator[PlannedStep]:
         first, second, *rest = self.nodes
@@ -161,13 +174,16 @@ class _Replicas:
             yield PlannedStep("cut-link", Partition(shape="link", source=first, dest=second), self._noticed_s())
             yield PlannedStep("mute-node", self._one_way(first, [second, *rest]), self._noticed_s())
             yield PlannedStep("deafen-node", self._one_way([second, *rest], first), self._noticed_s())
-        if self.is_alone and len(self.nodes) > 3:  # Of three nodes, both are a cut link.
+        if self.is_alone and len(self.nodes) > 3:  # With three nodes, both shapes would equal "cut-link".
             yield PlannedStep("bridge", Partition(shape="bridge", target=first), self._noticed_s())
             yield PlannedStep("ring", Partition(shape="ring"), self._noticed_s())
 
         share = self.random.choice((0.02, 0.1, 0.3))
         yield PlannedStep("flaky-links", Reset(source=[*self.nodes], dest=[*self.nodes], probability=share), FAILOVER_S)
         yield self._delay(first, [second, *rest])
+
+        # With a head start, a node that wakes up serves clients before it can hear of a new leader. A head start works
+        # by isolating the node, which would cut its links to other services too.
         head_start_s = HEAD_START_S if self.is_alone else 0.0
         pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": head_start_s})
         yield PlannedStep("pause-minority", pause, self._absence_s())
@@ -179,18 +195,26 @@ class _Replicas:
         yield self._restart("crash-all", [*self.nodes])
 
     def combinations(self) -> Iterator[PlannedStep]:
-        """Yield restarts beside a node that lags. It has an old log, and they must remember why it may not lead."""
+        """Yield pairs in which some nodes restart during a partition.
+
+        A node that is cut off falls behind, so it must not become the leader. The nodes that restart can refuse to
+        elect it only if they still remember their newer state.
+        """
         for target in (self.nodes[-1:], self._majority(), self.nodes):
             restart = self._restart("restart-in-partition", [*target])
             yield PlannedStep("partition-for-restart", self._isolation(), self._noticed_s(), during=restart)
         first, second, *rest = self.nodes
-        if rest:  # One node may then vote for both ends of the link.
+        if rest:  # A node that forgets its vote in the restart may vote for both ends of the cut link.
             cut = Partition(shape="link", source=first, dest=second)
             restart = self._restart("restart-in-partition", [*rest])
             yield PlannedStep("partition-for-restart", cut, self._noticed_s(), during=restart)
 
     def actions_in_partitions(self, actions: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
-        """Yield each action at a node that has just been cut off, and beside one, which then misses a compaction."""
+        """Yield two pairs for each action, both of which run the action during a partition.
+
+        The first pair isolates the node that performs the action. The second pair isolates a neighbour, which
+        therefore misses what the action does, such as a compaction.
+        """
         for action in actions:
             target = action.fault.target
             neighbour = "follower" if target == "leader" else next(node for node in self.nodes if node != target)
@@ -200,15 +224,18 @@ class _Replicas:
                 yield PlannedStep(f"isolate-{side}-of-{action.name}", partition, self._noticed_s(), during=during)
 
     def power_cuts(self, plan: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
-        """Yield the plan's power cuts, also the one before the syncs, for only some of the nodes."""
+        """Yield variants of the default plan's power cuts, which hit only a minority or a majority of the nodes."""
         cut = Crash(target=[*self.random.choice((self._minority(), self._majority()))], disk=POWER_CUT)
         yield PlannedStep("power-cut", cut, QUICK_S.draw(self.random))
+
+        # The plan also has a pair that holds back the syncs of the disks and then cuts the power, to catch a node that
+        # acknowledges a write too early. Keep the disk fault of that pair, and replace its power cut.
         for step in plan:
             if step.during and isinstance(step.fault, Disk):
                 yield step._replace(during=step.during._replace(fault=cut))
 
     def faults_of_leader(self) -> Iterator[PlannedStep]:
-        """Yield faults that demand no takeover."""
+        """Yield faults that pick their nodes by role. None of these faults requires that a new leader takes over."""
         yield self._restart("restart-leader", "leader")
         yield self._restart("restart-follower", "follower")
         yield PlannedStep("mute-leader", Partition(shape="one-way", source="leader"), self._noticed_s())
@@ -241,7 +268,7 @@ class _Replicas:
         return Partition(shape="one-way", source=source, dest=dest)
 
     def _delay(self, source: str, dest: list[TargetEntry]) -> PlannedStep:
-        """Return a slow link: from a delay that only reorders messages, to one after which their terms are old."""
+        """Return a slow link. A short delay only reorders messages, and a long delay delivers them in a later term."""
         amount_s = round(MAX_DELAY_S * 10 ** self.random.uniform(-2, 0), 3)  # From 1% to 100%, on a log scale.
         return PlannedStep(
             "slow-node", Delay(source=source, dest=dest, amount=Range(amount_s, amount_s)), self._noticed_s()
@@ -268,7 +295,7 @@ def _actions_without_restart(plan: Sequence[PlannedStep], system: ServiceSystem)
 
 
 def _restart_behind_link(plan: Sequence[PlannedStep], random: Random) -> Iterator[PlannedStep]:
-    """Yield each partition and delay of an application's plan with one of its quick crashes."""
+    """Yield pairs that combine each partition or delay of an application's plan with a quick crash from that plan."""
     crashes = [step for step in plan if isinstance(step.fault, Crash) and step.length_s <= QUICK_S.high]
     for step in plan:
         if crashes and isinstance(step.fault, Partition | Delay) and not (step.during or step.fault.is_failover()):

@@ -1,6 +1,11 @@
 """Which steps does a system not get, and why? A report lists them under "Not tried".
 
-The reasons are keyed by the name of a step in `default_plan.py`, by a kind of fault, or by one of its keys.
+Most functions here return a dict from what is left out to the reason, such as:
+
+    {"power-cut": 'the file says promise = "no-fsync"', "partition": "there is only one node"}
+
+A key is the name of a step in `default_plan.py`, a kind of fault, or a key of a fault such as `burst`. The plan drops
+every step that matches. A *promise* is a word in `expect.promise`, with which a service guarantees less than usual.
 """
 
 from collections.abc import Collection
@@ -66,9 +71,10 @@ def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> l
 
 
 def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
-    """Return the nodes that lose power after the final reads, because "no-fsync" has spared them the other cuts.
+    """Return the nodes whose power is cut after the final reads.
 
-    That promise excuses the loss of recent writes, and not a store that never starts again.
+    A service with the promise "no-fsync" may lose recent writes, so the default plan spares it the usual power cuts.
+    But it must still be able to start after a power cut. We test that at the very end, when no check sees the loss.
     """
     promises = experiment.expect.promises
     system = experiment.system
@@ -118,7 +124,7 @@ def own_clusters(experiment: ServiceExperiment) -> list[str]:
 
 
 def action_label(system: ServiceSystem, service: str, name: str) -> str:
-    """Return what the names of steps call an action."""
+    """Return how an action appears in the names of steps: "compact", or "compact-of-db" among several services."""
     return name if len(system.services) == 1 else f"{name}-of-{service}"
 
 
@@ -135,7 +141,11 @@ def _of_application(experiment: ServiceExperiment) -> dict[str, str]:
 
 
 def _of_election(system: ServiceSystem, left_out: dict[str, str]) -> dict[str, str]:
-    """Return what a service without clients does not get. Its only data are its terms, which a majority remembers."""
+    """Return `left_out`, adjusted for a system that has no clients and only elects a leader.
+
+    The only data of such a service are its terms. Even if a node forgets its term in a crash, the majority remembers
+    it. So a forgetful service still gets single crashes, and is spared only the steps that restart several nodes.
+    """
     if len(system.services) > 1:
         return left_out | {"burst": "there are no clients"}
     reasons = dict(left_out)

@@ -14,9 +14,15 @@ An action may be the second fault too:
 
     partition + operator  The action begins before the nodes have noticed the partition.
 
-A crash at a point of the program's files joins an action or a crash with the same `at` and `target`. It then hits that
-action, that clean stop, or the recovery from that crash. Such a *chain* may have more than two faults. A clean stop
-joins a crash in the same way: the node then crashes, starts and stops with no request in between.
+A crash may also wait for a *point* in the program's file handling, such as just before a rename. Such a crash forms a
+*chain* with the actions and crashes before it that have the same `at` and `target`. A chain may have any length:
+
+    operator + crash at a point      The crash comes in the middle of the action.
+    clean stop + crash at a point    The crash comes while the node shuts down after SIGTERM.
+    crash + crash at a point         The second crash comes in the recovery from the first.
+    crash + clean stop               The node crashes, starts and stops, with no request in between.
+
+The last of these is a chain although it has no point. A crash at a point that stands alone is a chain of one fault.
 """
 
 from collections.abc import Sequence
@@ -39,9 +45,9 @@ class FaultStep(NamedTuple):
 
     fault: FaultTable
     second: Crash | Operator | None = None
-    """The other fault of a pair."""
+    """The second fault of a pair or a chain."""
     later: tuple[Crash, ...] = ()
-    """The rest of a chain."""
+    """The faults of a chain after the second."""
 
     @classmethod
     def of(cls, faults: Sequence[FaultTable]) -> "FaultStep":
@@ -55,7 +61,7 @@ class FaultStep(NamedTuple):
 
     @property
     def is_chain(self) -> bool:
-        """Whether it crashes its target at a point of that node's files, or stops it right after a restart."""
+        """Whether this step ends with a crash at a point, or with a clean stop right after a restart."""
         last = self.faults[-1]
         if self.second and is_clean_stop(last):
             return isinstance(self.fault, Crash) and not self.fault.is_failover()
@@ -81,11 +87,12 @@ class FaultStep(NamedTuple):
 
     @property
     def holds_syncs(self) -> bool:
+        """Whether the step begins with a slow disk that only holds back syncs: in a pair, or as an adaptive fault."""
         is_slow_disk = isinstance(self.fault, Disk) and self.fault.mode == "slow"
         return is_slow_disk and (self.second is not None or self.fault.adaptive)
 
     def with_follower(self, node: str) -> "FaultStep":
-        """Return it with this node in place of the word "follower". Without a node, the word stays."""
+        """Return this step with `node` in place of the word "follower". If `node` is "", the step is unchanged."""
         if not node:
             return self
         faults = []
@@ -95,12 +102,14 @@ class FaultStep(NamedTuple):
         return FaultStep.of(faults)
 
     def again(self) -> "FaultStep":
-        """Return its repetition, whose faults have names of their own."""
+        """Return a copy for a second try of this step, with "-again" after the name of each fault."""
         return FaultStep.of([fault.model_copy(update={"name": f"{fault.name}-again"}) for fault in self.faults])
 
 
 def _with_follower(names: object, node: str) -> object:
-    if isinstance(names, list) and names.count(FOLLOWER) <= 1:  # Several of them mean different nodes.
+    """Replace "follower" with `node` in a name, in a list of names, or in the nested lists of `groups`."""
+    # A list that has "follower" several times means different nodes, so it stays as it is.
+    if isinstance(names, list) and names.count(FOLLOWER) <= 1:
         return [_with_follower(name, node) for name in names]
     return node if names == FOLLOWER else names
 
@@ -133,12 +142,14 @@ def _joins(step: FaultStep, fault: Crash | Operator) -> bool:
             return False
         if (earlier.at, earlier.target) != (fault.at, fault.target):
             return False
-        if earlier.when is not None and not FaultStep(earlier).is_chain:  # Only a point of its files may trigger it.
+        # The only trigger that a fault in a chain may have is a point in the program's file handling.
+        if earlier.when is not None and not FaultStep(earlier).is_chain:
             return False
     return True
 
 
 def _form_pair(first: FaultTable, second: Crash | Operator) -> bool:
+    """Return whether two faults are one of the pairs that the module's docstring lists."""
     if first.at != second.at or first.when or second.when or not first.length():
         return False
     if isinstance(first, Partition):

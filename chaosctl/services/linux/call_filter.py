@@ -1,7 +1,10 @@
 """Makes chosen system calls of a process and its descendants wait for our answer. See seccomp_unotify(2).
 
-It works for any language, needs no privileges, and Docker's default profile permits it. It is no sandbox: it does not
-see 32-bit programs, io_uring or TCP Fast Open. Linux permits only one such filter for a process.
+The filter works for programs in any language, needs no privileges, and Docker's default profile permits it. It is not a
+sandbox: it does not see 32-bit programs, io_uring or TCP Fast Open. Linux permits only one such filter per process.
+
+A thread calls `filter_this_thread`, and then starts the program. Another thread receives each waiting call from
+`next_call`, and ends the wait with `answer` or `feign_success`.
 """
 
 import ctypes
@@ -23,7 +26,7 @@ from chaosctl.services.linux.addresses import Address
 from chaosctl.support.libc import call_libc, libc
 
 ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
-"""From linux/audit.h."""
+"""The number by which a filter recognises each architecture, from linux/audit.h."""
 
 CALL_NUMBERS: dict[str, tuple[int, int | None]] = {
     "seccomp": (317, 277),
@@ -70,7 +73,7 @@ CALL_NUMBERS: dict[str, tuple[int, int | None]] = {
     "time": (201, None),
     "arch_prctl": (158, None),
 }
-"""In the order of `ARCHITECTURES`. None if that one lacks the call."""
+"""The number of each system call on x86_64 and on aarch64, or None if that architecture lacks the call."""
 
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
@@ -87,7 +90,10 @@ PROT_WRITE, MAP_SHARED = 2, 1
 OPEN_CHANGES = os.O_CREAT | os.O_TRUNC
 
 UNFILTERED = 0x6B636F6C
-"""An arbitrary mark. A `clock_gettime` that has it as its sixth argument does not wait."""
+"""An arbitrary number that lets a `clock_gettime` pass the filter, if it is the call's sixth argument.
+
+The code that vdso.py puts into a program reads the true time in this way.
+"""
 
 ARGUMENT_BYTES = 8
 
@@ -107,7 +113,7 @@ def _load_argument(index: int) -> _FilterRule:
 
 EXEMPTIONS = {
     "clock_gettime": [_load_argument(5), _FilterRule(JUMP_IF_EQUAL, value=UNFILTERED, skip_if_true=1)],
-    "futex": [  # Only one with a deadline on the wall clock waits.
+    "futex": [  # We hold a futex call only if it has a deadline on the wall clock.
         _load_argument(1),
         _FilterRule(JUMP_IF_SET, value=FUTEX_CLOCK_REALTIME, skip_if_false=3),
         _load_argument(3),
@@ -115,14 +121,18 @@ EXEMPTIONS = {
     ],
     "open": [_load_argument(1), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
     "openat": [_load_argument(2), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
-    "mmap": [  # Only one through which a program can change a file waits.
+    "mmap": [  # We hold only a shared, writable mapping, because only that can change a file.
         _load_argument(2),
         _FilterRule(JUMP_IF_SET, value=PROT_WRITE, skip_if_false=3),
         _load_argument(3),
         _FilterRule(JUMP_IF_SET, value=MAP_SHARED, skip_if_false=1),
     ],
 }
-"""Rules that let a call pass, by skipping the rule that follows them."""
+"""The rules for the calls that wait only if they have certain arguments.
+
+In the filter, two more rules follow each of these lists: "wait", and then "allow". A test exempts a call by jumping
+over "wait".
+"""
 
 NOTIFICATION = struct.Struct("=QI4xi12x6Q")
 """struct seccomp_notif: its ID, the thread, the number of the call, and its arguments."""
@@ -144,8 +154,9 @@ class SystemCall(NamedTuple):
     thread_id: int
     arguments: list[int]
     destination: Destination | None = None
-    """Of a connect(2). None for other protocols, such as UDP, and if it is not readable."""
+    """The address that a connect(2) wants to reach. None for other calls, for UDP, and if we could not read it."""
     is_readable: bool = True
+    """Whether we could read the destination of a connect(2) from the calling process."""
 
 
 @cache
@@ -177,8 +188,9 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
     call_libc("prctl", PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
-    # The first (Linux 5.19) keeps signals from interrupting a call while we decide. The second (5.7) does nothing
-    # here, but a kernel that lacks CONTINUE rejects it.
+    # We prefer WAIT_KILLABLE_RECV (Linux 5.19), which keeps signals from interrupting a call while we decide. The
+    # fallback TSYNC_ESRCH (Linux 5.7) has no effect here, and only tests the version: a kernel that is too old for our
+    # answer CONTINUE rejects this flag too.
     for flag in (WAIT_KILLABLE_RECV, TSYNC_ESRCH):
         descriptor: int = libc().syscall(seccomp, SET_MODE_FILTER, NEW_LISTENER | SPEC_ALLOW | flag, program)
         if descriptor >= 0:
@@ -187,7 +199,7 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
 
 
 def signals_interrupt_held_calls() -> bool:
-    """Return whether even SIGSTOP takes a call away from us that we have already received, as before Linux 5.19."""
+    """Return whether a signal, even SIGSTOP, can interrupt a call that we hold. That is so before Linux 5.19."""
     version = [int(number) for number in re.findall(r"[0-9]+", platform.release())]
     return version[:2] < [5, 19]
 
@@ -207,7 +219,8 @@ def next_call(filter_fd: int) -> SystemCall | None:
             )
         except (OSError, OverflowError, ValueError, struct.error):
             call = call._replace(is_readable=False)
-        _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))  # Or we may have read anything.
+        # This raises if the call no longer waits. The memory that we have read may then have held something else.
+        _control(filter_fd, NOTIF_ID_VALID, struct.pack("=Q", call_id))
         return call
     return None
 

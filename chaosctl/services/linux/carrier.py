@@ -45,7 +45,7 @@ class Run(NamedTuple):
     """What a carrier needs from the runner."""
 
     network: Network
-    """Knows the faults, and decides when data arrives."""
+    """The model of the network, which knows the faults and decides when data arrives."""
     clock: "CarrierClock"
     root_pids: RootPids
     report: ReportProblem
@@ -57,7 +57,7 @@ class Carrier(ABC):
     """The network of the nodes. It is a context manager, and has its addresses once it is entered."""
 
     port_mappings: dict[tuple[str, int], PortMapping]
-    """By node, and by the number that the experiment file gives the port."""
+    """The addresses of each port, by its node and by the number that the experiment file gives the port."""
     namespaces: dict[str, list[str]]
     """For each node, the paths of the namespaces that it must enter."""
 
@@ -66,7 +66,10 @@ class Carrier(ABC):
         """Forward the traffic until cancelled, with the delays and faults of the run's network."""
 
     async def look_for_udp(self, run: Run) -> None:  # noqa: B027 - optional.
-        """Call `run.saw_udp` now for the UDP that `carry` cannot pass, and would notice only later."""
+        """Look now for UDP that this carrier cannot pass, and report it to `run.saw_udp`.
+
+        `carry` looks for such traffic too, but only from time to time.
+        """
 
     # These do something only if the programs are containers.
 
@@ -92,7 +95,10 @@ class Labeller(Protocol):
     """Finds the messages in the traffic of an application, and gives each a label such as "POST /pay"."""
 
     def open(self, clients: Sequence[str], server: str) -> "LabelledConnection | None":
-        """Begin to read a connection, unless it is left out. `clients` are the nodes that may have opened it."""
+        """Begin to read a connection, or return None if the experiment leaves it out.
+
+        `clients` are the nodes that may have opened the connection.
+        """
 
     def saw_refused_call(self, node: str, why: str) -> None:
         """Note that a node tried to reach an address outside the experiment, and that the carrier refused that."""
@@ -102,10 +108,13 @@ class LabelledConnection(Protocol):
     """The messages of one connection."""
 
     def for_client(self, data: bytes) -> bytes:
-        """Return the server's data, encrypted if `without_tls` has accepted TLS in its place."""
+        """Return the server's data as the client must get it: encrypted, if we have accepted TLS for the server."""
 
     def without_tls(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
-        """Return what to `read` and pass on in place of `data`, and what to answer its sender."""
+        """Keep the connection readable, by declining TLS or by decrypting it (traffic/tls.py).
+
+        Return the bytes to `read` and pass on in place of `data`, and the bytes to send back to the sender.
+        """
 
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
         """Yield the start offset and the label of each message that ends in `data`.
@@ -115,10 +124,16 @@ class LabelledConnection(Protocol):
         """
 
     def unfinished_start(self) -> int | None:
-        """Return where a request begins in the client's latest data, if that has its head but not all of its body."""
+        """Return the offset of an unfinished request in the client's latest data, or None if there is none.
+
+        A request is unfinished if its headers have arrived, but not all of its body.
+        """
 
     def refuse(self, message: LabelledMessage) -> bytes | None:
-        """Drop a request, and return the answer with its `refusal_status`. None while earlier answers are missing."""
+        """Drop a request, and return an error response with the message's `refusal_status` for the client.
+
+        Return None while the server has not answered all earlier requests. The caller must then try again.
+        """
 
     def delivered(self, message: LabelledMessage) -> None:
         """Note that the receiver has got a message."""

@@ -27,13 +27,13 @@ from chaosctl.services.linux.slow_disk import SYNC_FLAGS, SYNCS, WRITES, waits_f
 from chaosctl.support.capabilities import access_to_process
 
 SPACE_CALLS = dict.fromkeys((*WRITES, "fallocate"), 0) | {"copy_file_range": 2, "splice": 2}
-"""The calls that need space, each with the argument that is the descriptor of the file."""
+"""The calls that need disk space, each with the index of the argument that is the file's descriptor."""
 
 FAILING_CALLS = frozenset((*SYNCS, *SYNC_FLAGS, *SPACE_CALLS)) - {"sync"}
-"""sync(2) cannot return an error."""
+"""The calls that a fault can make fail. sync(2) is not among them, because it cannot return an error."""
 
 FALLOC_FL_PUNCH_HOLE = 2
-"""From linux/falloc.h. It frees space."""
+"""The flag with which fallocate(2) frees space instead of taking it, from linux/falloc.h."""
 
 
 class DiskErrors:
@@ -44,7 +44,8 @@ class DiskErrors:
         self._report_effect = report_effect
         self._error_number = 0
         self._has_reported = False
-        self._failed_syncs: dict[str, tuple[int, ...]] = {}  # By path, while the file has not been written again.
+        # For each path, what identifies its last failed sync (see `_repeats_failed_sync`). A write removes the entry.
+        self._failed_syncs: dict[str, tuple[int, ...]] = {}
 
     def set_fault(self, fault: Disk) -> None:
         self._has_reported = False
@@ -57,7 +58,7 @@ class DiskErrors:
             self._error_number = 0
 
     def intercept(self, filter_fd: int, call: SystemCall) -> bool:
-        """Answer a call that the fault hits, and return whether it was one."""
+        """If the fault hits this call, answer it and return True. Otherwise leave it waiting, and return False."""
         error_number = self._error_number  # Another thread may end the fault meanwhile.
         if not error_number or call.name not in FAILING_CALLS:
             return False
@@ -83,10 +84,14 @@ class DiskErrors:
         return is_hit
 
     def _repeats_failed_sync(self, call: SystemCall, path: str) -> bool:
-        """Return whether the last sync of this unchanged file has failed for the same descriptor, and note this one."""
+        """Return whether this sync only repeats a failed sync, and remember it for the next comparison.
+
+        A sync is a repetition if the same process uses the same descriptor, and the file has not changed in between.
+        """
         status = os.stat(_descriptor_link(call))
         process = Path(f"/proc/{call.thread_id}")
-        # We do not see writes through a mapping, and a success would be a lie that Linux does not tell.
+        # The sync of a memory-mapped file never counts as a repetition. The program may have written to the file
+        # without our seeing it, and Linux would then report a new error.
         if not stat.S_ISREG(status.st_mode) or os.fsencode(path) in (process / "maps").read_bytes():
             return False
         _, _, after_label = (process / "status").read_bytes().partition(b"\nTgid:")  # The process of this thread.
@@ -103,7 +108,7 @@ def _descriptor_link(call: SystemCall) -> str:
 
 
 def path_of(call: SystemCall) -> str:
-    """Return the path of the file that a call is for. That of a socket or a pipe has no slash."""
+    """Return the path of the file that a call is for. For a socket or a pipe, it is a name such as "pipe:[7]"."""
     if call.name != "msync":
         return os.readlink(_descriptor_link(call))
     for line in Path(f"/proc/{call.thread_id}/maps").read_bytes().splitlines():

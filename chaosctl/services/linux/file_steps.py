@@ -1,7 +1,10 @@
 """Tells which step a waiting system call of a program is about to take in its data folder.
 
+A *step* is a change to a file, such as "create draft", whichever system call makes it (node/file_points.py).
+
 A program can also write without a call that names the file: through a shared mapping, `io_submit` or io_uring. We see
-only that it prepares one of these, and reports say so.
+only the call that sets up such a mechanism. We return `UnseenWrites` for that call, so that the report can name the
+gap.
 """
 
 import os
@@ -19,11 +22,17 @@ OUTSIDE = "*"
 """Stands for the other end of a rename into or out of the data folder."""
 
 DELETED = " (deleted)"
-"""Linux appends this to the path of an open file that has no name. No crash can leave such a file behind."""
+"""Linux appends this to the path of an open file that was deleted.
+
+We ignore such a file, because no crash can leave it behind.
+"""
 
 
 class _PathArgument(NamedTuple):
-    """Which arguments of a call have a path, and the descriptor of the folder to which that is relative."""
+    """The index of a call's argument with a path, and of the descriptor of the folder to which the path is relative.
+
+    For `openat(folder_fd, path, ...)`, `path` is 1 and `folder` is 0. Without `folder`, the working directory applies.
+    """
 
     path: int
     folder: int | None = None
@@ -49,6 +58,7 @@ _RENAMES = {
     "renameat2": (_AT_FIRST, _AT_THIRD),
 }
 _QUEUES = {"io_setup": "io_submit", "io_uring_setup": "io_uring"}
+"""The calls that set up a queue for asynchronous I/O, each with the name of that mechanism."""
 
 STEP_CALLS = FAILING_CALLS.union(_OPENS, _CREATIONS, _REMOVALS, _RENAMES, _QUEUES, ("truncate", "ftruncate", "mmap"))
 
@@ -58,13 +68,14 @@ class UnseenWrites(NamedTuple):
 
     mechanism: str
     path: str = ""
-    """Empty if it may be used for any file."""
+    """The file that the mechanism can write, or "" if it can write any file."""
 
 
 def step_of(call: SystemCall, data_folder: str) -> FileStep | UnseenWrites | None:
-    """Return what one of the `STEP_CALLS` is about to do. None if it changes nothing in this folder, a real path.
+    """Return what one of the `STEP_CALLS` is about to do, or None if it changes nothing in `data_folder`.
 
-    Raises PermissionError if the process hides its memory or its files, and another OSError if the call is invalid.
+    The path `data_folder` must have its symbolic links resolved. Raises PermissionError if the process hides its memory
+    or its files, and another OSError if the call is invalid.
     """
     if call.name in _QUEUES:
         return UnseenWrites(_QUEUES[call.name])
@@ -142,7 +153,7 @@ def _read_memory(call: SystemCall, address: int, length: int) -> bytes:
 
 
 def _inside(path: str, folder: str) -> str:
-    """Return a path relative to a folder, which is itself ".". Empty if it is not in there."""
+    """Return `path` relative to `folder`: "." for the folder itself, and "" for a file outside it or a deleted file."""
     if not f"{path}/".startswith(f"{folder}/") or path.endswith(DELETED):
         return ""
     return os.fsencode(path[len(folder) + 1 :]).decode(errors="replace") or "."

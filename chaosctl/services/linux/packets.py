@@ -3,8 +3,8 @@
 Programs see the addresses that they would have on separate machines, and faults can drop single packets. A separate
 process (`switch.py`) forwards the packets. This module starts it and sends it the effects of faults.
 
-The runner's `Network` holds the effects, and passes each change on through `add_effect`, `remove_effect` and
-`cut_power`.
+An *effect* is what an active fault does to some links, such as delaying their packets. The runner's `Network` holds the
+effects, and passes each change on through `add_effect`, `remove_effect` and `cut_power`.
 """
 
 import subprocess
@@ -37,7 +37,7 @@ from chaosctl.services.linux.switch import (
 from chaosctl.support.errors import RunError
 
 SWITCH_TIMEOUT_S = 30.0
-"""The switch normally answers within a millisecond."""
+"""How long we wait for the switch to answer or to exit. It normally answers within a millisecond."""
 
 SWITCH_POLL_S = 0.2
 """How often the runner asks which nodes are in use, and so notices if the switch has exited."""

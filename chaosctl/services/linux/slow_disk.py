@@ -3,10 +3,12 @@
 Those are the syncs, and the writes to a file that was opened with O_SYNC or O_DSYNC. Other writes and all reads go on,
 as they do while the page cache serves them.
 
-A slow file system would need root or FUSE, and one that is frozen keeps even a killed process waiting. A call that
-`call_filter.py` holds ends with SIGKILL, and fails as soon as the holder is gone. It has not begun either, so a power
-cut loses what it would have synced. The price is that every write passes through us, because the filter cannot tell
-how a file was opened. That would distort a run that holds syncs only for a moment, so such a run filters `SYNC_CALLS`.
+We hold the calls with `call_filter.py`. A slow file system would need root or FUSE, and a frozen file system keeps even
+a killed process waiting. A held call, in contrast, ends with SIGKILL, and fails as soon as our process is gone. The
+call has not begun either, so a power cut loses what it would have synced.
+
+The price is that every write passes through us, because the filter cannot tell how a file was opened. This overhead
+would distort a run that holds syncs only for a moment, so such a run filters only the `SYNC_CALLS`, and no writes.
 """
 
 import os
@@ -34,7 +36,7 @@ SYNC_FLAGS = {
 """The calls that sync only on request: which argument has their flags, and the flags that ask for it."""
 
 WRITES = ("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendfile")
-"""Their first argument is the descriptor to which they write."""
+"""The calls that write to the descriptor in their first argument."""
 
 DISK_CALLS = frozenset((*SYNCS, *SYNC_FLAGS, *WRITES))
 SYNC_CALLS = DISK_CALLS.difference(WRITES)
@@ -59,7 +61,10 @@ class SlowDisk:
         self._changed = threading.Condition()
 
     def set_delay(self, delay_s: float) -> None:
-        """Set the additional time of each sync, also of those that wait, so that a stall ends with its fault."""
+        """Set how long each sync is held.
+
+        This applies to the syncs that already wait too, so that a delay of 0 releases them when the fault ends.
+        """
         with self._changed:
             self._delay_s = delay_s
             self._has_reported = False

@@ -9,7 +9,8 @@ It runs in its own process, because one Python process is too slow for both the 
     ListReachedNodes                   -> replies with the nodes that got packets
     closes the pipe                    -> exits
 
-For each packet, a `Network` decides from the effects whether and when it arrives.
+An *effect* is what an active fault does to some links, such as delaying their packets. For each packet, a `Network`
+decides from the effects whether and when the packet arrives.
 """
 
 import sys
@@ -58,7 +59,7 @@ MAX_QUEUE_BYTES = 8 * 1024 * 1024
 """Packets beyond this are dropped from the queue of a link."""
 
 PACKET_OVERHEAD_BYTES = 300
-"""What a queued packet counts beside its size, so that tiny packets cannot fill the memory."""
+"""Each queued packet counts as this much larger than it is, so that tiny packets cannot fill the memory."""
 
 NodePair = tuple[str, str]
 """The source node and the destination node."""
@@ -72,9 +73,9 @@ class SwitchSetup(msgspec.Struct):
 
     network: NetworkTable
     nodes_by_role: NodesByRole
-    """A link rule may name a service."""
+    """The nodes of each service, which the switch needs because a link rule may name a service."""
     ip_addresses: dict[str, str]
-    """By node."""
+    """The IP address of each node."""
     seed: int
 
 
@@ -230,6 +231,7 @@ class Switch:
             receivers = [dest] if dest else self._group_receivers(source, packet)
             for receiver in receivers:
                 self._reached_nodes.add(receiver)
+                # Once the held packets fill their memory, a further packet is dropped if a fault would hold it.
                 packet_id = next(self._packet_ids) if self._held_bytes < MAX_QUEUE_BYTES else NOT_KEPT
                 message = MessageInTransit(packet_id, source, receiver, type=TCP_DATA, size=len(packet))
                 now_ns = time.monotonic_ns()
@@ -239,13 +241,18 @@ class Switch:
         """Return all other nodes for a broadcast or multicast. Each copy then gets the faults of its own link."""
         address = IPv4Address(packet[DEST_IP])
         is_for_group = address in GROUP_ADDRESSES or address == NODE_ADDRESSES.broadcast_address
-        is_from_kernel = packet[IP_START + IP_PROTOCOL_OFFSET] == IPPROTO_IGMP  # No fault may count that as its effect.
+        # The kernel sends IGMP packets by itself. We drop them here, because a fault that hit only those packets would
+        # seem to have affected the program.
+        is_from_kernel = packet[IP_START + IP_PROTOCOL_OFFSET] == IPPROTO_IGMP
         if is_from_kernel or not is_for_group:
             return []
         return [node for node in self._interfaces if node != source]
 
     def _carry_out(self, message: MessageInTransit, delivery: Delivery, packet: bytes, now_ns: int) -> None:
-        """Do what the network has decided. As in netem, packets may overtake, and the receiver's TCP sorts its own."""
+        """Hold, drop, delay or deliver a packet, as the network has decided.
+
+        Packets may overtake each other, as with Linux's netem. The receiver's TCP puts them back in order.
+        """
         if delivery.held and message.id != NOT_KEPT:
             self._held[message.id] = packet
             self._held_bytes += message.size + PACKET_OVERHEAD_BYTES
@@ -335,7 +342,10 @@ class _PowerCuts:
         self._opened_since_cut[node] = set()
 
     def is_leftover(self, source: str, dest: str | None, packet: bytes) -> bool:
-        """Return whether a packet must be dropped. Call it for all, so that it learns of new connections."""
+        """Return whether a packet is from a connection that is older than its sender's last power cut.
+
+        Such a packet must be dropped. Call this for every packet, because it also notes the new connections.
+        """
         opened = self._opened_since_cut
         if not opened or (connection := connection_of(packet)) is None:
             return False

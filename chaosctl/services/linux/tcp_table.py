@@ -1,7 +1,8 @@
 """Finds out who listens or is connected.
 
-`connections_of` works on every system. But psutil sees neither keep-alive nor into other network namespaces, so the
-rest reads Linux's table of TCP sockets, /proc/net/tcp. See proc_net(5). That of UDP has the same columns.
+`connections_of` uses psutil, and works on every system. But psutil does not report keep-alive timers, and cannot look
+into other network namespaces. For those, we read Linux's table of TCP sockets, /proc/net/tcp. See proc_net(5). The
+table of UDP sockets has the same columns.
 
 A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 
@@ -70,7 +71,7 @@ class TcpSocket(NamedTuple):
     has_keep_alive: bool
     """Whether the socket will probe its silent peer. False while it waits for an acknowledgement."""
     inode: int
-    """A process that has the socket open has a link to "socket:[inode]" in /proc/pid/fd."""
+    """The socket's number. A process that has the socket open has a link to "socket:[inode]" in /proc/pid/fd."""
 
     def remote_host(self) -> str:
         return str(_decode_host(self.remote_host_hex))

@@ -1,8 +1,11 @@
 """Notices that nodes use UDP, which the TCP proxy cannot carry.
 
-A datagram for an outside address vanishes, so a correct program would fail. One for any other address of a node arrives
-past all faults, so a wrong program would pass. We start from the receivers, because a socket that only sends may as
-well be for DNS or metrics. We poll, so we can miss a socket that is open for a moment.
+Unnoticed UDP would make the verdict wrong. A node's *outside* address belongs to the proxy, so a datagram for it
+vanishes, and a correct program would fail. A datagram for any other address of a node bypasses all faults, so a wrong
+program would pass.
+
+We look for sockets that receive, because a socket that only sends may as well be for DNS or metrics. We poll, so we can
+miss a socket that is open only for a moment.
 """
 
 import socket
@@ -25,14 +28,14 @@ UDP_PORTS = struct.Struct("!20xHH")
 """The sender's and the receiver's port, behind an IP header without options."""
 
 MAX_DATAGRAMS = 1000
-"""How many are read from a socket at one look."""
+"""The most datagrams that one poll reads from a socket."""
 
 
 class _NodeSocket(NamedTuple):
     node: str
     port: int
     remote_port: int
-    """0 if it is not connected."""
+    """The port to which the socket is connected, or 0 if it is not connected."""
 
 
 async def watch_for_udp(
@@ -67,7 +70,11 @@ class _Signs:
         self._own_sockets: dict[Address | None, socket.socket] = {}
 
     def among(self, sockets: set[_NodeSocket]) -> list[UdpUse]:
-        """Return the signs since the last call. Those at declared ports come first, because they have a sure remedy."""
+        """Return a `UdpUse` for each of these sockets at which a node seems to receive UDP.
+
+        A socket counts if its port is *declared* by a placeholder in the file, if another node has sent to it, or if it
+        seems to listen. Declared ports come first, because `network = "packets"` is sure to help with them.
+        """
         flows = self._flows(sockets)
         uses = []
         for each in sorted(sockets):
@@ -91,13 +98,17 @@ class _Signs:
     def _seems_to_listen(self, node_socket: _NodeSocket) -> bool:
         if node_socket.remote_port or node_socket.port in self._ephemeral_ports:
             return False
-        # It must last, because some resolvers choose a random port for each question, and close it after the answer.
+        # The socket must have been open at the previous poll too. Some DNS resolvers open a random port for each
+        # question, and close it after the answer.
         return node_socket in self._previous_sockets
 
     def _receive(self, address: Address | None) -> list[bytes]:
-        """Return the start of each new datagram for an address. With None, of all in the network, if we may see them.
+        """Return the first bytes of each new datagram that was sent to `address`.
 
-        We bind an outside address only now, because a program may want to bind `{self}` for UDP.
+        If `address` is None, a raw socket reads all datagrams in the network, provided that we may open such a socket.
+
+        We bind an outside address only on the first call, when the program has its socket already. The program may want
+        to bind that address itself, as `{self}`.
         """
         heads: list[bytes] = []
         with suppress(OSError):

@@ -1,11 +1,12 @@
 """The wall clock of the programs of one node, which a `clock` fault steps. The machine's clock is never set.
 
 The runner writes the offset to a file, because a clock must also change while its node is down, starting or paused.
-The adapter passes it on to the processes that run under its filter of system calls, which holds these for us:
+The adapter passes the offset on to the node's processes. Most of them read the time through the vDSO, a library that
+Linux maps into each process, and that we patch. The adapter's filter of system calls holds these calls for us:
 
     arch_prctl        A program makes this call at its very start, for its thread-local storage. It has one thread then
                       and has not read the time, so this is when we patch it (vdso.py).
-    clock_gettime,    A program reads the time past the vDSO, so we answer in place of the kernel.
+    clock_gettime,    A program reads the time without the vDSO, so we answer in place of the kernel.
     gettimeofday, time
     futex             A thread waits until a time of the wall clock. The kernel would compare that with the true time,
                       so with a clock that is an hour ahead, a wait for one second would take an hour.
@@ -29,13 +30,13 @@ from chaosctl.support.units import NS_PER_S
 CLOCK_CALLS = frozenset({"arch_prctl", "clock_gettime", "gettimeofday", "time", "futex"})
 
 OFFSET_FILE = "clock-offset"
-"""Beside the data folder, in nanoseconds."""
+"""The name of the file with the clock's offset in nanoseconds. It lies beside the node's data folder."""
 
 POLL_S = 0.005
 MAX_ATTEMPTS = 200
 
 REPEAT_S = 0.2
-"""How often all processes get the offset again. One that was forked during a step may have the old one."""
+"""How often all processes get the offset again, since a process forked during a change may have the old offset."""
 
 TIMESPEC = struct.Struct("=qq")
 
@@ -52,15 +53,16 @@ def set_wall_clock(data_folder: Path, offset_ns: int) -> None:
 
 
 def exempt_this_process() -> None:
-    """Let the adapter read the time past its own filter. Call it before any thread starts.
+    """Let the adapter read the time without being held by its own filter. Call this before any thread starts.
 
-    On some machines the vDSO makes a system call. We could not answer it, because Python keeps its global lock there.
+    On some machines, the vDSO reads the time with a system call. Python keeps the global interpreter lock during that
+    call, so no other thread of the adapter could answer it.
     """
     vdso.patch(os.getpid(), 0)
 
 
 class WallClock:
-    """Calls `report` with the offset again and again while a program has a wrong clock."""
+    """Applies the offset to a node's programs. While their clock is off, it keeps calling `report` with the offset."""
 
     def __init__(self, data_folder: Path, report: Callable[[int], None]) -> None:
         self._report = report
@@ -81,7 +83,9 @@ class WallClock:
                     due_s = time.monotonic() + REPEAT_S
                     if self._step_all(abort) and offset_ns:
                         self._report(offset_ns)
-                while self._waits:  # A futex may wake for no reason. Its thread looks why, and waits again.
+                # Wake the futex calls that we hold. That is safe, because a futex may always wake for no reason. The
+                # thread checks its condition and calls again, and we then compare its deadline with the clock anew.
+                while self._waits:
                     feign_success(filter_fd, self._waits.pop())
 
     def handle(self, filter_fd: int, call: SystemCall) -> None:
@@ -119,7 +123,7 @@ class WallClock:
                 answer(filter_fd, call)
 
     def _step_all(self, abort: Callable[[str], NoReturn]) -> bool:
-        """Return whether any process has got the offset."""
+        """Give the offset to all processes of the node, and return whether any process has got it."""
         has_stepped = False
         for pid in descendants(os.getpid()):
             try:
@@ -127,7 +131,8 @@ class WallClock:
             except OSError as error:
                 if self._is_closed_to_us(pid):
                     abort(f"the fault clock cannot reach process {pid} of the service: {error.strerror}")
-        vdso.set_offset(os.getpid(), 0)  # A child shares our memory between its vfork and its exec.
+        # Reset our own offset. A child shares our memory between its vfork and its exec, so the loop may have set it.
+        vdso.set_offset(os.getpid(), 0)
         return has_stepped
 
     def _is_closed_to_us(self, pid: int) -> bool:

@@ -30,7 +30,7 @@ class Reply(NamedTuple):
     """How a request ended."""
 
     status: str
-    """The status of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    """The HTTP status, or "no answer". For an operation that the file declares, it is "ok", "refused" or "error"."""
     row: Operation
     response: Response | None
     is_cut_off: bool = False
@@ -42,7 +42,7 @@ class Reply(NamedTuple):
 
     @property
     def outage_status(self) -> int:
-        """Its status if that usually means an outage, as 429 and 503 do, or else 0."""
+        """The HTTP status if it usually means an outage, as 429 and 503 do, and otherwise 0."""
         return self.response.status if self.response and self.response.is_outage else 0
 
     @property
@@ -117,9 +117,10 @@ class Relay:
             response_file.unlink(missing_ok=True)
 
     async def tunnel(self, node: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:
-        """Pass a connection on to a node, without faults, until a side closes it. Return whether the node has lasted.
+        """Pass a connection, such as a WebSocket, on to a node without faults, until one side closes it.
 
-        Only the adapter is in the application's network, so it fetches the connection at a Unix socket.
+        Return whether the node has stayed up all that time. Only the adapter is in the application's network, so we ask
+        it to connect to a Unix socket of ours, and to forward the bytes from there.
         """
         self.has_tunnelled = True
         incarnation = self._members.by_name[node].incarnation

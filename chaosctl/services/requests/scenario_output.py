@@ -1,4 +1,8 @@
-"""Finds the failed assertion in what a scenario has printed. Most test runners end with statistics, far below it."""
+"""Finds the failed assertion in what a scenario has printed.
+
+The last lines would not do, because most test runners end with statistics, far below the failure. So we look for the
+forms that common runners use. From pytest's line `E   assert 402 == 200`, for example, we take `assert 402 == 200`.
+"""
 
 import re
 from collections.abc import Sequence
@@ -23,7 +27,10 @@ _FAILURES = [
     (r"^\s*(not ok .*)", _FIRST),
     (r"(.+)", _LAST),
 ]
-"""The most certain pattern first, each with whether its first or its last match counts."""
+"""The patterns for a line that states a failure, the most reliable pattern first.
+
+If several lines match a pattern, `_FIRST` or `_LAST` says which of those lines we take.
+"""
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _NOISE = re.compile(r"^\s*(at .*:[0-9]+\)?( \{)?|.*\(node:.*|(duration_ms|failureType): .*|[-|^~ ]*)$")
@@ -48,6 +55,7 @@ def failed_assertion(lines: Sequence[str]) -> str:
         if _END_OF_MESSAGE.match(line) or len(parts) > MAX_FURTHER_LINES:
             break
         is_values = _VALUES.search(line)
+        # Besides values, take a line that continues the message: after a colon, or after TAP's bare `error: |-`.
         if is_values or not text or parts[-1].endswith(":"):
             parts.append(line.strip(" |^"))
     return " ".join(" ".join(parts).split()) or "It printed nothing."

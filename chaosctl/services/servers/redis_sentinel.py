@@ -56,7 +56,7 @@ class RedisSentinel(System):
     options: RedisSentinelOptions
     fixed_settings: ClassVar[dict[str, str]] = {"port": "", "bind": "", "dir": "", "requirepass": ""}
     _is_first_start: bool
-    """Set by `start`: False when the node restarts after a crash."""
+    """Whether the node starts for the first time, and not after a crash. `start` sets this."""
 
     def start(self) -> list[list[str]]:
         """Start a server and its sentinel. Both keep state in their config files, so these are written only once."""

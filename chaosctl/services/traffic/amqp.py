@@ -13,9 +13,9 @@ A connection is a sequence of frames, and each belongs to a *channel*. A method 
 
 The *route* of this message is "shop/orders". Frames of other channels may come between these four.
 
-To *settle* a message is to ack, nack or reject it. That names the message only by its *tag*, which counts from 1 in
-each channel of the connection. So the parser remembers unsettled messages. An ack then gets the label of its message,
-and the request IDs that were in its body.
+To *settle* a message is to ack, nack or reject it. Those methods name the message only by its *tag*, which counts from
+1 in each channel of the connection. So the parser remembers unsettled messages. An ack then gets the label of its
+message, and the request IDs that were in the body of that message.
 
 pamqp knows the frames, the methods and their arguments: https://www.rabbitmq.com/amqp-0-9-1-reference. We avoid its
 `unmarshal`, which decodes more than a label needs, and fails on messages that RabbitMQ accepts, such as one with a
@@ -63,7 +63,8 @@ class AmqpParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
-        self._numbers = count(1)  # A message and its answer share one, as `Meaning.exchange`. That is no AMQP exchange.
+        # The numbers for `Meaning.exchange`, which links a message to its answer, and is unrelated to AMQP's exchanges.
+        self._numbers = count(1)
         self._channels: dict[int, Channel] = {}
         self._published = UnsettledMessages()
         self._delivered = UnsettledMessages()
@@ -213,11 +214,11 @@ class Channel:
 
     id: int
     next_publish_tag: int | None = None
-    """None without publisher confirms."""
+    """The tag by which the broker will confirm the next publish, or None if publisher confirms are off."""
     transaction_writes: LabelList | None = None
     """The publishes and acks since the last commit or rollback. None unless the channel uses transactions."""
     transaction_number: int = 0
-    """The number that links them to their commit."""
+    """The `Meaning.exchange` that the writes of the current transaction share with their commit."""
     last_request: Meaning = field(default_factory=Meaning)
     """The latest get, commit or rollback."""
 
@@ -230,7 +231,7 @@ class Channel:
 
 
 class Settlement(NamedTuple):
-    """An ack, nack or reject of the message with this `tag`, or with `is_multiple` of all messages up to it."""
+    """An ack, nack or reject. It settles the message with `tag`, and with `is_multiple` all earlier messages too."""
 
     tag: int
     is_multiple: bool
@@ -255,8 +256,9 @@ class UnsettledMessages:
             self._count += 1
         by_tag[tag] = message
 
-        # Other full tables make the connection unreadable. This one fills up in normal use, because a consumer with
-        # automatic acks never settles anything. So we forget the oldest message of the fullest channel.
+        # When any other table of a parser is full, we give up reading the connection. But this table fills up in normal
+        # use, because a consumer with automatic acks never settles anything. So we forget the oldest message of the
+        # fullest channel instead.
         if self._count > MAX_TABLE_ENTRIES:
             fullest = max(self._by_channel.values(), key=len)
             oldest_tag = next(iter(fullest))
@@ -320,7 +322,7 @@ def _route_of(method: Method, arguments: bytes) -> str:
 
 def _tag_of(method: Method, arguments: bytes) -> int:
     tag: int = _decode_arguments(method, arguments, up_to="delivery_tag")["delivery_tag"]
-    return tag % 2**64  # A tag has no sign, but pamqp reads one.
+    return tag % 2**64  # A tag is unsigned, but pamqp reads it as a signed integer.
 
 
 def _settlement_of(method: Method, arguments: bytes) -> Settlement:
@@ -346,6 +348,7 @@ def _decode_arguments(method: Method, arguments: bytes, *, up_to: str) -> dict[s
                 raise ValueError(f"no {name}") from error
         if name == up_to:
             break
-        # pamqp gives a flag no size, because flags in a row share a byte. We never read past more than one.
+        # pamqp reports the size 0 for a flag, because consecutive flags share a byte. The arguments that we need never
+        # follow more than one flag, so we can skip a whole byte.
         arguments = arguments[size or 1 :]
     return values

@@ -28,7 +28,7 @@ from chaosctl.services.traffic.labels import MAX_BODY_BYTES, AnswerKind, Meaning
 from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing, Unreadable, check_table_size
 
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
-"""Requests with any other method may change something."""
+"""The methods that only read. A request with any other method may change something."""
 
 STREAM_TYPES = (b"text/event-stream", b"application/x-ndjson")
 """In a body of these types, each line is a message."""
@@ -39,7 +39,7 @@ _FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
 
 
 class HttpRequest(NamedTuple):
-    """A request that awaits its response. The method decides whether that has a body."""
+    """A request that awaits its response. We keep its method, because the response to a HEAD has no body."""
 
     method: str
     meaning: Meaning
@@ -50,8 +50,12 @@ class HttpParser:
 
     def __init__(self) -> None:
         self._unanswered: deque[HttpRequest] = deque()
-        self._answered_exchange = 0  # The last one whose response has ended.
-        self._part_exchanges = count(-1, -1)  # Each part has its own, or it would get the IDs of all earlier ones.
+        # A request and its response share an *exchange* number, which counts from 1. This is the number of the last
+        # response that has ended.
+        self._answered_exchange = 0
+        # Each part of a streamed answer gets its own, negative number. With a shared number, a part would get the
+        # request IDs of all earlier parts.
+        self._part_exchanges = count(-1, -1)
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
         for exchange in count(1):
@@ -63,10 +67,12 @@ class HttpParser:
                 raise Unreadable("a tunnel through HTTP")
 
             path = mask_name(urlsplit(head.target).path)
+            # PUT and DELETE are idempotent by definition, so their URL serves as the idempotency key.
             key = head.target if method in ("PUT", "DELETE") else idempotency_key(head.headers)
             commits = method not in SAFE_METHODS
             meaning = Meaning(f"{method} {path}", exchange, commits, idempotency_key=hash(key) if key else 0)
-            self._unanswered.append(HttpRequest(method, meaning))  # Before the body: a server need not wait for it.
+            # Note the request before we read its body, because the server may answer without waiting for the body.
+            self._unanswered.append(HttpRequest(method, meaning))
             check_table_size(self._unanswered, "unanswered requests")
             if not connection.they_are_waiting_for_100_continue:
                 stream.keep_together()
@@ -93,7 +99,10 @@ class HttpParser:
             self._answered_exchange = max(self._answered_exchange, answer.exchange)
 
     def refusal(self, exchange: int, status: int) -> bytes | None:
-        """Return a response with this status to a request, or None while the server owes an earlier one."""
+        """Return an error response with `status`, which the proxy sends in place of the server.
+
+        Responses must keep their order, so return None until the server has answered all requests before `exchange`.
+        """
         if self._answered_exchange < exchange - 1:
             return None
         reason = responses.get(status, "Error")

@@ -43,7 +43,7 @@ class MariaDbParser:
     def __init__(self) -> None:
         self._capabilities = 0
         self._server_status: int = StatusFlag.AUTOCOMMIT  # From the latest OK or EOF.
-        self._is_deadlock = False  # Of the answer that is being read.
+        self._is_deadlock = False  # Whether the answer that we are reading reports a deadlock.
         self._transactions = TransactionTracker()
         self._prepared_by_id: dict[bytes, sql.SqlStatement] = {}
         self._unanswered: deque[MariadbRequest] = deque()
@@ -83,11 +83,12 @@ class MariaDbParser:
         """Follow the prepared statements and the transaction through a command, and return it with its meaning."""
         match command:
             case CommandCode.QUERY:
-                # Such a query begins with the number of its attributes. We cannot skip any to find the SQL.
+                # With this capability, a query begins with the number of its attributes. We do not parse attributes, so
+                # we can find the SQL only if there are none.
                 if self._capabilities & CapabilityFlag.QUERY_ATTRIBUTES:
                     if body[0]:
                         raise Unreadable("query attributes")
-                    body = body[2:]  # After that comes the number of their sets, which is always 1.
+                    body = body[2:]  # Skip that number, and the number of attribute sets, which is always 1.
                 return MariadbRequest(command, self._transactions.execute(sql.scan(body, sql.MARIADB)))
             case CommandCode.PREPARE:
                 statement = sql.scan(body, sql.MARIADB)[0]
@@ -104,16 +105,18 @@ class MariaDbParser:
                 raise Unreadable("replication")
         return MariadbRequest(command)
 
-    # From the server. A method that takes a `payload` reads the rest of what begins with it.
+    # From the server. Where a method takes a `payload`, that is the first packet of what it reads, which the caller has
+    # already taken from the stream.
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         greeting = yield from wire.read_greeting(stream)
         self._capabilities = wire.server_capabilities(greeting)
-        # The first login is answered like a later one.
+        # The server answers the login just as it answers CHANGE_USER, so we pretend that the client has sent that.
         self._unanswered.append(MariadbRequest(CommandCode.CHANGE_USER))
         while True:
             payload = yield from read_server_payload(stream)
-            if not self._unanswered:  # The server says why it closes the connection.
+            # A packet that answers no command only says why the server closes the connection.
+            if not self._unanswered:
                 continue
             request = self._unanswered[0]
             self._is_deadlock = False
@@ -121,7 +124,8 @@ class MariaDbParser:
             self._unanswered.popleft()
             stream.end_message(request.meaning.answer(outcome, is_deadlock=self._is_deadlock))
 
-            # An error has no status, and one is out of date if the client has sent further commands.
+            # Correct the tracker with the server's status, if that status is current. An error packet carries no
+            # status, and a status is out of date once the client has sent further commands.
             is_status_current = outcome is not AnswerKind.ERROR and not self._unanswered
             if is_status_current:
                 self._transactions.autocommit = bool(self._server_status & StatusFlag.AUTOCOMMIT)
@@ -206,7 +210,7 @@ class MariaDbParser:
             self._server_status = wire.status_of_eof(eof, self._capabilities)
 
     def _read_rows(self, stream: ByteStream, payload: bytes) -> Parsing[AnswerKind]:
-        """Skip the rows of a result set up to its EOF, and return whether there were any, or an error."""
+        """Skip the rows of a result set up to its EOF. Return OK if there were rows, EMPTY if not, or ERROR."""
         outcome = AnswerKind.EMPTY
         while not wire.is_eof(payload):
             if payload.startswith(wire.ERROR_PACKET):

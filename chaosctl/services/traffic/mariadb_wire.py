@@ -71,7 +71,10 @@ class CapabilityFlag(IntEnum):
 
 
 GREETING_START = b"\0\0\0\x0a"
-"""After the first byte of its size: the rest of that, the packet's number 0, and the protocol's version 10."""
+"""The four bytes that follow the first byte of a greeting.
+
+They are the two upper bytes of its size, which are 0, the sequence number 0, and the protocol version 10.
+"""
 
 
 def read_greeting(stream: ByteStream) -> Parsing[bytes]:
@@ -83,7 +86,7 @@ def read_greeting(stream: ByteStream) -> Parsing[bytes]:
 
 
 def server_capabilities(greeting: bytes) -> int:
-    """Join the three fields over which the initial handshake spreads the 64 bits."""
+    """Return the server's 64 capability bits, which its greeting spreads over three fields."""
     _version, _, fields = greeting.partition(b"\0")
     lower = fields[13:15]
     upper = fields[18:20]
@@ -92,7 +95,7 @@ def server_capabilities(greeting: bytes) -> int:
 
 
 def client_capabilities(login: bytes) -> int:
-    """Join the two fields over which the handshake response spreads the 64 bits."""
+    """Return the client's 64 capability bits, which its login spreads over two fields."""
     standard = login[:4]
     mariadb_only = login[28:32]
     return _little_endian(standard + mariadb_only)
@@ -121,7 +124,7 @@ class CommandCode(IntEnum):
 STATEMENT_ID_BYTES = 4
 
 LAST_PREPARED_ID = b"\xff\xff\xff\xff"
-"""In place of a statement's ID, so that a client can execute it before it knows the ID."""
+"""The ID that means the statement that was prepared last. A client can use it before it knows the real ID."""
 
 
 # Answers.

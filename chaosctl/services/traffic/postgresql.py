@@ -82,7 +82,7 @@ class PostgreSqlParser:
         self._prepared: dict[bytes, sql.SqlStatement] = {}
         self._portals: dict[bytes, sql.SqlStatement] = {}
         self._unanswered: deque[PostgresqlRequest] = deque()
-        self._simple_query_outcome = AnswerKind.OK  # So far.
+        self._simple_query_outcome = AnswerKind.OK  # The outcome of the current Query's statements so far.
         self._is_simple_query_deadlocked = False
         self._notification_count = 0
 
@@ -100,7 +100,8 @@ class PostgreSqlParser:
             first_byte = yield from stream.peek()
             if not self._has_begun:  # The server speaks before the client has sent a whole startup header.
                 raise Unreadable("unknown protocol")
-            if self._asks_for_encryption and first_byte != b"E":  # A server that is dying may answer with an error.
+            # The answer to a request for encryption is a single byte, unless a dying server sends an error message.
+            if self._asks_for_encryption and first_byte != b"E":
                 self._asks_for_encryption = False
                 reply = yield from stream.read(1)
                 if reply != ENCRYPTION_DECLINED:
@@ -129,7 +130,7 @@ class PostgreSqlParser:
         if major_version != 3 and code != CANCEL_REQUEST:
             raise Unreadable("unknown protocol")
         parameters = yield from stream.read(size - STARTUP_HEADER.size)
-        if code != CANCEL_REQUEST and b"user\0" not in parameters:  # Kafka may begin with a size and a 3 too.
+        if code != CANCEL_REQUEST and b"user\0" not in parameters:  # A request to Kafka can have the same header.
             raise Unreadable("unknown protocol")
         if b"\0replication\0database\0" in b"\0" + parameters:
             raise Unreadable("logical replication")
@@ -170,7 +171,11 @@ class PostgreSqlParser:
         return bool(self._unanswered) and self._unanswered[-1].message_type == SYNC
 
     def _on_statement_end(self, stream: ByteStream, message_type: int, tag: bytes) -> None:
-        """Answer an Execute at once. The answer to a Query ends only with ReadyForQuery."""
+        """Handle the server's message that a statement has ended.
+
+        For an Execute, this completes the answer. For a Query, we only note the outcome, because its answer goes on
+        until ReadyForQuery.
+        """
         request = self._unanswered[0]
         outcome = _outcome_of(request, message_type, tag)
         is_deadlock = message_type == ERROR and DEADLOCK_FIELD in tag
@@ -193,7 +198,8 @@ class PostgreSqlParser:
             answer = request.answer(self._simple_query_outcome, is_deadlock=self._is_simple_query_deadlocked)
         self._simple_query_outcome = AnswerKind.OK
         self._is_simple_query_deadlocked = False
-        # The client may have sent further requests, which the tracker has seen and this status does not reflect.
+        # Correct the tracker only if all requests are answered. Otherwise the tracker has already seen later requests,
+        # which this status does not reflect.
         if not self._unanswered:
             self._transactions.set_status(is_open=status != STATUS_IDLE)
         return answer

@@ -29,7 +29,10 @@ from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, ch
 from chaosctl.support.masking import mask_bytes
 
 _SUBSCRIPTION = Meaning()
-"""Marks an unanswered SUBSCRIBE or the like. It gets a confirmation per channel, and only the first answers it."""
+"""Stands for a SUBSCRIBE or a similar command among the unanswered commands.
+
+The server confirms such a command once per channel, and only the first confirmation counts as its answer.
+"""
 
 
 class RedisParser:
@@ -37,7 +40,7 @@ class RedisParser:
 
     def __init__(self) -> None:
         self.database = 0
-        """The number that the client has selected."""
+        """The number of the database that the client has selected."""
         self._exchanges = count(1)
         self._unanswered: deque[Meaning] = deque()
         self._transaction: _Transaction | None = None
@@ -158,7 +161,7 @@ _READ_ONLY_COMMAND = re.compile(
     r"|.*CARD|.*COUNT|[LXZ](REV)?RANGE(BY.*)?|LINDEX|LPOS|.*MEMBERS?|ZM?SCORE|Z(REV)?RANK|[SZ](DIFF|INTER|UNION)"
     r"|XREAD|XINFO|XPENDING|PUBSUB|.*_RO"
 )
-"""Any other command may write."""
+"""The commands that only read. We assume that any other command may write."""
 
 SCRIPT_HASH_DIGITS = 6
 
@@ -178,8 +181,9 @@ _KEYS_BY_COMMAND: dict[str, slice] = {
 """Which arguments of a command are keys. By default, only the first is."""
 
 _KEY_COUNT_INDEX_BY_COMMAND = {"LMPOP": 0, "ZMPOP": 0, "BLMPOP": 1, "BZMPOP": 1}
+"""For the commands that say how many keys they have: the index of that argument. The keys follow it."""
 _KEYLESS_COMMAND = re.compile(r"S?PUBLISH|PUBSUB|SCAN|KEYS|WAIT|FLUSH.*")
-"""The first argument of these is in their label, but is no key."""
+"""The commands whose first argument is not a key, although it appears in their label."""
 
 
 def _describe_command(command: RedisValue, exchange: int) -> Meaning:
@@ -221,7 +225,8 @@ def _keys_of(verb: str, arguments: list[bytes]) -> list[bytes]:
 
 
 def _script_name(verb: str, script: bytes) -> str:
-    if verb.startswith("FCALL"):  # The name of a function is no value, so `step1` must differ from `step2`.
+    # Unlike in a key, digits in the name of a function are not masked, because `step1` must differ from `step2`.
+    if verb.startswith("FCALL"):
         return re.sub(rb"\W+", b"*", mask_bytes(script, replacement=b"*"))[:MAX_NAME_LENGTH].decode()
     if verb.startswith("EVALSHA"):
         digits = int(script[:SCRIPT_HASH_DIGITS], 16)  # Raises unless it is a hash, so no other text reaches the label.
@@ -230,12 +235,15 @@ def _script_name(verb: str, script: bytes) -> str:
 
 
 MAX_WORDS = 128
-"""Enough for the keys of any usual command."""
+"""How many words of a command or a reply we keep. This is enough for the keys of any usual command."""
 
 MAX_WHOLE_WORDS = 2
-"""A command and its script. Later words matter only as keys, so their start is enough."""
+"""How many words we keep at full length: the verb, and the script of an EVAL, whose hash we need.
 
-# The first byte of a value says its type. Each of these has the bytes of one or more types.
+Later words matter only as keys, so we keep only their start.
+"""
+
+# The first byte of a value says its type. A constant with several bytes lists several types.
 ARRAY = b"*"
 PUSH = b">"
 MAP = b"%"

@@ -24,14 +24,15 @@ GREETING = b"220"
 START_CONTENT = b"354"
 ERROR_CLASSES = (b"4", b"5")
 MAIL_VERBS = (b"EHLO", b"HELO", b"LHLO", b"MAIL", b"STARTTLS")
-"""An FTP server greets with 220 too. One of these shows that it is SMTP."""
+"""The commands that prove that a connection is SMTP. The greeting does not, because FTP greets with 220 too."""
 HARMLESS_VERBS = (b"NOOP", b"RSET", b"HELP", b"VRFY", b"EXPN", b"QUIT", b"")
+"""The commands that may come before that proof. After any other command, we give up reading the connection."""
 
 MAX_ADDRESS_BYTES = 256
 
 
 class PendingCommand(NamedTuple):
-    """What awaits a reply."""
+    """A command, or the content of a mail, that awaits the server's reply."""
 
     verb: bytes = b""
     recipient: str = ""
@@ -51,7 +52,9 @@ class SmtpParser:
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
         while True:
-            yield from stream.peek()  # A client sends nothing after DATA until the reply says whether it may.
+            # Wait for the client's next byte before we decide what it is. After DATA, a client waits for the server's
+            # reply, so by then `_is_content_next` is up to date.
+            yield from stream.peek()
             if self._is_content_next:
                 yield from self._read_content(stream)
             else:
@@ -75,7 +78,7 @@ class SmtpParser:
             stream.end_message(command.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK))
 
     def refusal(self, exchange: int, status: int) -> bytes | None:
-        """Return the reply that refuses a mail, or None while the server owes an earlier one."""
+        """Return the reply that refuses a mail, or None until the server has replied to all earlier commands."""
         if self._unanswered and self._unanswered[0].meaning.exchange != exchange:
             return None
         return b"%d Refused by chaosctl\r\n" % smtp_code(status)
@@ -116,7 +119,8 @@ class SmtpParser:
         body = _describe_mail(sorted(self._recipients), content)
         exchange = next(self._exchanges)
         self._await_reply(PendingCommand(meaning=Meaning(SMTP_MESSAGE, exchange, commits=True)))
-        # The ID of a request may be only in an address, or be split by the encoding of the text.
+        # Search the decoded mail too. A request's ID may appear only in a recipient's address, or the encoding of the
+        # raw content may have split it.
         ids = stream.ids.find(content) | stream.ids.find(body)
         stream.end_message(Meaning(SMTP_MESSAGE, exchange, commits=True, body=body, is_refusable=True), ids)
 
@@ -138,7 +142,10 @@ def _read_rest_of_reply(stream: ByteStream) -> Parsing[None]:
 
 
 def _describe_mail(recipients: list[str], content: bytes) -> bytes:
-    """Return JSON with what a reader sees. It has nothing that differs when a program builds the same mail again."""
+    """Return the recipients, the subject and the text of a mail as JSON.
+
+    Headers such as the date are left out, so that the result is the same when a program builds the same mail again.
+    """
     try:
         mail = email.message_from_bytes(content, policy=email.policy.default)
         subject = str(mail.get("Subject", ""))

@@ -20,9 +20,9 @@ from chaosctl.support.text import shorten
 
 # ruff: noqa: SIM905 - a list of words would take a line for each.
 
-# A dialect is a pattern for what must be removed: comments and literals. It also matches quoted names, which are kept,
-# because a quote inside a name must not start a literal. Each alternative accepts text that was cut off.
-# The plain text around names is part of their match, because few long matches cost less than many short ones.
+# A dialect is a pattern that finds what must be removed: comments and literals. Each alternative accepts text that was
+# cut off. The group `name` matches text that is kept. It covers quoted names, so that a quote inside a name does not
+# start a literal. It also covers the plain text around them, because a few long matches cost less than many short ones.
 POSTGRESQL = re.compile(
     r"""
       (?P<name>(?:[^"'$/0-9eE-]+|"[^"]*"|[eE](?!')|\B[0-9]+)+)
@@ -48,15 +48,23 @@ MARIADB = re.compile(
 )
 
 MAX_CACHED_LENGTH = 8192
-"""Without their literals, an application's queries repeat. Long ones would take too much memory in the cache."""
+"""The length of the longest query whose result we cache, because longer queries would take too much memory.
+
+The cache pays off because an application's queries repeat once their literals are removed.
+"""
 
 MAX_TEXT_CHARS = 300
 MAX_LIST_CHARS = 60
 
 _DOUBT = "\x01"
-"""Replaces a literal whose end depends on the server's settings, or a nested comment. What follows may be a value."""
+"""Replaces a literal or a comment whose end we cannot be sure of.
+
+That is a nested comment, or a literal with a backslash before a quote, whose meaning depends on the server's settings.
+The text after this mark may still be part of a value, so reports must not show it.
+"""
 
 _OTHER_VALUE = re.compile(r"(?:\$\?|(?:\b[xbn])?\?|\b[0-9]\w*|\b(?:true|false)\b)(?:[.?]|[0-9]\w*)*", re.IGNORECASE)
+"""Matches the values that a dialect removes only in part or not at all, such as `1.5`, `0xff`, `$1` and `true`."""
 _REPEATED_VALUES = re.compile(r"(\?(?:::\w+)?)(?:, ?(?:\?|NULL\b)(?:::\w+)?){3,}")
 _LONG_LIST = re.compile(
     rf"\b(SELECT|SET|RETURNING|INTO \S+) ((?:(?! FROM | WHERE |[ (]VALUES\b|\bSELECT ).){{{MAX_LIST_CHARS},}})",
@@ -76,7 +84,7 @@ class SqlStatement(NamedTuple):
     writes: frozenset[str] = frozenset()
     locks: bool = False
     text: str = ""
-    """For reports: with `?` for each value."""
+    """The statement as reports show it: abridged, and with `?` for each value."""
 
 
 UNKNOWN_STATEMENT = SqlStatement("SQL", may_write=True)
@@ -105,8 +113,9 @@ def _without_value(match: re.Match[str]) -> str:
 
 
 def _scan(text: str) -> tuple[SqlStatement, ...]:
+    """Split a query at its semicolons, and describe each statement. Its literals and comments are already removed."""
     certain, doubt, _ = text.partition(_DOUBT)
-    shown = certain + doubt  # Reports get nothing that comes after a doubt.
+    shown = certain + doubt  # Reports show the text only up to the first `_DOUBT`.
     statements = []
     tokens: list[str] = []
     start = 0
@@ -140,7 +149,8 @@ def _abridged(text: str) -> str:
 
 
 _scan_cached = lru_cache(maxsize=1024)(_scan)
-_scan_query_cached = lru_cache(maxsize=512)(_scan_query)  # A query with parameters repeats as it is.
+# A query with parameters repeats byte for byte, so this second cache saves even the removal of literals.
+_scan_query_cached = lru_cache(maxsize=512)(_scan_query)
 
 
 _VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
@@ -149,7 +159,7 @@ _VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
 _ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
 _WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
 
-# The label of these is only the verb, or empty.
+# For the next two groups, the label is only the verb. The third group has no label.
 _OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD".split())
 _NON_WRITING_VERBS = frozenset(
     "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
@@ -167,6 +177,7 @@ def _describe_statement(tokens: list[str]) -> SqlStatement:
     if not statement.label:
         return statement
     text = " ".join(words)
+    # A name that the statement defines itself, as in `WITH old AS (...)`, is not a table.
     own_names = _COMMON_TABLE_NAME.findall(text) if "WITH" in words else ()
     reads = frozenset(
         _clean_name(tokens[index]).lower() for index in _table_indexes(words) if words[index] not in own_names
@@ -218,7 +229,8 @@ def _describe_with(tokens: list[str], words: list[str]) -> SqlStatement:
     return _describe_writes(tokens, verb_indexes) if verb_indexes else _describe_select(tokens, words)
 
 
-_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())  # No table or function.
+# These words are never the name of a table or of a function.
+_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
 _LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR UPDATE, and FOR NO KEY UPDATE.
 _READ_ONLY_FUNCTION = re.compile(
     r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
@@ -251,7 +263,7 @@ def _describe_select(tokens: list[str], words: list[str]) -> SqlStatement:
 
 
 def _source_indexes(words: list[str]) -> Iterator[int]:
-    """Yield the index after the FROM of each SELECT. `EXTRACT(x FROM y)` and `IS DISTINCT FROM` have none."""
+    """Yield the index of the word after each SELECT's FROM. Skip `EXTRACT(x FROM y)` and `IS DISTINCT FROM`."""
     has_select_by_depth = [False]  # For the statement, and for each open bracket.
     for index, word in enumerate(words[:-1]):
         if word == "(":
@@ -283,22 +295,22 @@ _WORDS_AFTER_TABLES = frozenset(
 
 @dataclass
 class _Level:
-    """The statement, or an open bracket in it."""
+    """The state of the search for tables at one depth of brackets. The statement itself is the outermost level."""
 
     lists_tables: bool = False
-    """Whether a comma is followed by a table."""
+    """Whether we are in a list of tables, such as `FROM a, b`, so that a table follows each comma."""
     is_query: bool = False
-    """Whether a FROM is followed by a table, unlike that of `EXTRACT(x FROM y)`."""
+    """Whether this level has a verb such as SELECT, so that a table follows FROM. `EXTRACT(x FROM y)` has none."""
 
     def precedes_table(self, words: list[str], index: int) -> bool:
-        """Follow the clauses through a word, and return whether a table that is read may come next."""
+        """Update the state with the word at `index`, and return whether the next word may be a table that is read."""
         word = words[index]
         if word in ("SELECT", "UPDATE", "DELETE", "MERGE"):
             self.is_query = True
             self.lists_tables = word != "SELECT" and index == 0  # As in `UPDATE a, b` and `MERGE INTO a USING b`.
         elif word == "JOIN" or (word == "FROM" and self.is_query and not _is_comparison(words, index)):
             self.lists_tables = True
-            return words[index - 1] != "DELETE"
+            return words[index - 1] != "DELETE"  # The table after DELETE FROM counts as written, and not as read.
         elif word in _WORDS_AFTER_TABLES and words[index - 1] != "MERGE":
             self.lists_tables = False
         is_using_table = word == "USING" and words[index + 1 : index + 2] != ["("]  # Not the columns of a join.
@@ -332,7 +344,7 @@ def _function_indexes(words: list[str]) -> Iterator[int]:
 
 _WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
 MAX_TOKENS_TO_TABLE = 6
-"""A write's verb, at most four of those words, and then the table, as in INSERT IGNORE INTO orders."""
+"""How far we look for the table of a write: its verb, at most four `_WORDS_BEFORE_TABLE`, and then the table."""
 
 _GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
 
@@ -381,7 +393,8 @@ class TransactionTracker:
         self._is_open = False
         self._writes = LabelList()
         self._transaction_number = 0
-        self._prepared_number = 0  # That of the branch which this connection has prepared and not ended, if any.
+        # The number of the transaction that this connection has prepared and not yet ended, or 0.
+        self._prepared_number = 0
 
     def execute(self, statements: Iterable[SqlStatement]) -> Meaning:
         """Return the meaning of a request with these statements."""
@@ -429,6 +442,7 @@ class TransactionTracker:
         return Meaning(label, commits=statement.may_write and not self._is_open)
 
     def _execute_phase(self, label: str) -> Meaning:
+        """Return the meaning of a statement that prepares or ends a *branch*, a server's part of a two-phase commit."""
         writes = self._writes
         self.set_status(is_open=False)
         if label in BRANCH_PREPARES:

@@ -1,10 +1,13 @@
-"""Keeps a connection readable if its client only prefers TLS: the server seems to offer none.
+"""Keeps connections unencrypted, so that we can read and label their messages.
+
+Many clients prefer TLS, but go on without it if the server offers none. So we hide the server's offer:
 
     PostgreSQL    the client asks first                 we answer "no" in place of the server
     MySQL         the greeting has a bit for TLS        we clear it
     SMTP          the reply to EHLO lists STARTTLS      we rename that
 
-Each of these is short, and is sent in one piece. If TCP splits one, the connection turns to TLS, and counts as unread.
+Each of these messages is short, so we expect it in one piece. If TCP splits such a message, we miss it. The connection
+then turns to TLS, and counts as unreadable.
 
 A client of the built-in PostgreSQL may require TLS. If that server has `ssl` in its settings, we answer "yes", and are
 the other end of the encryption. The server gets plain text.
@@ -31,7 +34,10 @@ _STARTTLS = re.compile(rb"^(250[ -])STARTTLS", re.IGNORECASE | re.MULTILINE)
 
 
 class TlsFilter:
-    """Sees both directions of one connection."""
+    """Hides the offer of TLS on one connection. With `accepts`, it accepts a PostgreSQL client's TLS instead.
+
+    `has_denied` tells whether the filter has declined a request for encryption, or has hidden an offer.
+    """
 
     def __init__(self, *, accepts: bool = False) -> None:
         self.has_denied = False
@@ -90,10 +96,10 @@ class _Session:
         """Return the plain text, and our part of the handshake."""
         self._incoming.write(data)
         plain = b""
-        with suppress(ssl.SSLError):  # Usually it only wants more data.
+        with suppress(ssl.SSLError):  # The usual error only means that more data is needed.
             while part := self._tls.read():
                 plain += part
-        self._incoming.read()  # What follows an error or a close must not pile up.
+        self._incoming.read()  # Discard any bytes that follow an error or a close, so that they do not pile up.
         return plain, self._outgoing.read()
 
     def encrypt(self, data: bytes) -> bytes:

@@ -126,6 +126,13 @@ def test_a_program_that_answers_ready_with_errors_is_not_called_slow(run, tmp_pa
         run('system.services.api.start_timeout="10s"')
 
 
+def test_a_program_that_answers_ready_with_503_may_only_be_slow(run, tmp_path):
+    not_yet = "    def do_GET(self): self.send_error(503)\n"
+    (tmp_path / "server.py").write_text(SERVER.replace("    def do_POST", f"{not_yet}    def do_POST"))
+    with pytest.raises(RunError, match="was not ready in time"):
+        run('system.services.api.start_timeout="2s"')
+
+
 def test_a_program_can_run_once_between_the_start_and_the_setup(run, tmp_path):
     post = "import sys, urllib.request as http; http.urlopen(sys.argv[1], b'')"
     register = f'{{ start = ["python3", "-c", "{post}", "http://{{listen:80}}/users"], once = true, after = "api" }}'

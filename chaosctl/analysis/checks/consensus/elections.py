@@ -11,8 +11,9 @@ A *term* numbers an election. Any two majorities share a voter, so one vote per 
 The same rules hold for leases, which grant leadership for a limited time. There, a grant counts as a vote. The
 lease's *fencing token*, a number that grows with each new holder, counts as the term.
 
-An election has *settled* if there is one leader after the grace period, and all members know it. The two checks for
-that apply to any election algorithm, and read only the events with which nodes claim, name and give up leadership.
+An election has *settled* if there is one leader after the grace period (`LeaderInTheEnd`), and all members know that
+leader (`LeaderAgreed`). These two checks apply to any election algorithm, because they read only the events with which
+nodes claim leadership, name a leader and step down.
 
 A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
 short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
@@ -219,7 +220,9 @@ class LeaderAgreed:
         # A view says whom each member names as leader. It lasts until the following view.
         views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
 
-        damaged = damaged_nodes(recording)  # These need not know the leader, although one of them may lead.
+        # A node with a damaged file need not serve, so it need not know the leader. The others may still name it as
+        # their leader.
+        damaged = damaged_nodes(recording)
         agreed_until_ns = 0  # The end of the last view in which the members agreed.
         for view, next_view in zip_longest(views, views[1:]):
             # A view may have begun long before the window. What counts then is who runs when the window opens.
@@ -247,43 +250,52 @@ class LeaderAgreed:
 def _second_leader(
     recording: Recording, first: BecameLeader | LeaderSeen, second: BecameLeader | LeaderSeen
 ) -> CheckResult:
-    """Return the finding that a term has two leaders, and say if a term that lags behind the role can explain it."""
+    """Return the result for two claims that name different leaders for the same term.
+
+    This is normally a violation. But chaosctl learns who leads a real service by polling it, and a new leader may
+    announce its role a moment before its new term. For that moment, it seems to lead the term of its predecessor. So
+    the violation is only suspected if no other node led at the same time, and the second leader went straight on to a
+    higher term.
+    """
     why = f"{first.leader} and {second.leader} both became leader of term {second.term}."
     finding = violated(why, _claim_evidence(first), _claim_evidence(second))
     terms = [term for term in terms_of(recording) if term.node == second.node and term.start_ns >= second.time]
     if not (recording.info.service.has_leader_request and terms):
         return finding
-    led, *later = terms
-    if any(each.start_ns < led.end_ns and led.start_ns < each.end_ns for each in overlaps_of(recording)):
+    disputed, *later = terms
+    if any(each.start_ns < disputed.end_ns and disputed.start_ns < each.end_ns for each in overlaps_of(recording)):
         return finding
 
-    lag = "the term may lag behind the role, as Patroni's timeline does. If so, remove `answer` from `leader`."
+    lag_hint = "the term may lag behind the role, as Patroni's timeline does. If so, remove `answer` from `leader`."
     if later:
         following = later[0]
-        if following.term > led.term and following.start_ns - led.end_ns <= polling_precision_ns(recording):
-            explanation = f"They did not overlap, and {led.node} went on to term {following.term}, so {lag}"
+        if following.term > disputed.term and following.start_ns - disputed.end_ns <= polling_precision_ns(recording):
+            explanation = f"They did not overlap, and {disputed.node} went on to term {following.term}, so {lag_hint}"
             return as_suspected(finding, explanation)
-    return replace(finding, why=f"{why} They did not overlap, so either the term was used again, or {lag}")
+    return replace(finding, why=f"{why} They did not overlap, so either the term was used again, or {lag_hint}")
 
 
 def _find_falling_term(events: list[TermEvent], unsaved: set[str]) -> CheckResult | None:
     """Find a decrease among one node's terms.
 
-    A node reports a candidacy before the new term is on its disk. If it crashes as a candidate of term 5, it may
-    rightly restart in term 4. So a candidacy is compared only with events of the same incarnation, that is, before the
-    next restart. So are the `unsaved` events. Any other term is durable, and the node must never go below it.
+    A node must never go below a term that it has saved on its disk. But it reports a candidacy before it saves the new
+    term. If it crashes as a candidate of term 5, it may rightly restart in term 4. So a candidacy is compared only with
+    events of the same incarnation, that is, before the next restart.
+
+    `unsaved` has the IDs of other events that the node reported while it had unsynced writes. We treat them like
+    candidacies.
     """
     last_durable: TermEvent | None = None
-    candidacy: TermEvent | None = None
+    last_unsaved: TermEvent | None = None
     for event in events:
-        if candidacy and incarnation_of(candidacy) != incarnation_of(event):
-            candidacy = None
-        for earlier in (last_durable, candidacy):
+        if last_unsaved and incarnation_of(last_unsaved) != incarnation_of(event):
+            last_unsaved = None
+        for earlier in (last_durable, last_unsaved):
             if earlier and event.term < earlier.term:
                 why = f"{event.node} went back from term {earlier.term} to term {event.term}."
                 return violated(why, _term_evidence(earlier), _term_evidence(event))
         if isinstance(event, BecameCandidate) or event.id in unsaved:
-            candidacy = event
+            last_unsaved = event
         else:
             last_durable = event
     return None

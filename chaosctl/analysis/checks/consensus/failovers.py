@@ -123,9 +123,10 @@ class RecoveryPoint:
             earlier = [answer for answer in answers if answer.time < leader.time]
             finding = _report_forgotten_tasks(leader, earlier[-1], answered_count)
 
-            # The time of an event is when the runner read it. On a busy machine, that may be after answers that really
-            # came later. The leader's count covers the first `done` answers, so the next one is the first in question.
-            # If the machine lost all the time between that answer and the event, their order is uncertain.
+            # The time of an event is when the runner read it. A busy machine may delay that reading, so the leader may
+            # really have begun before the answers that it seems to have forgotten. The leader knew `done` tasks, so we
+            # take the answer after the first `done` as the earliest forgotten answer. If delays of the machine fill all
+            # the time from that answer to the leader's event, we cannot tell which of the two came first.
             first_unknown_ns = answered_ns[leader.done]
             may_be_late = time_lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
             return suspected_on_busy_machine(finding, recording) if may_be_late else finding
@@ -133,7 +134,10 @@ class RecoveryPoint:
 
 
 class _ServedTask(NamedTuple):
-    """An answered task, with its completion of the highest epoch before the answer."""
+    """A task whose client got an answer, and the event in which a worker finished the task.
+
+    If the task was finished several times before the answer, `finish` is the event with the highest epoch.
+    """
 
     call: Call
     finish: TaskFinished
@@ -158,14 +162,17 @@ def _served_tasks(recording: Recording) -> Iterator[_ServedTask]:
 
 
 def _pair_with_highest_epoch_before(tasks: list[_ServedTask]) -> Iterator[tuple[_ServedTask, _ServedTask]]:
-    """Yield (highest, task), where `highest` has the highest epoch of those that were answered before `task` was sent.
+    """Pair each task with the earlier task that has the highest epoch, and yield (highest, task).
+
+    A task is earlier if it was answered before `task` was sent. A task without any earlier task is skipped.
 
     The order comes from the clients' history, because events of different nodes have no reliable order.
     """
     by_answer = deque(sorted(tasks, key=lambda task: task.call.last.time))
     highest: _ServedTask | None = None
     for task in sorted(tasks, key=lambda task: task.call.invoked.time):
-        while by_answer[0].call.last.time < task.call.invoked.time:  # It stops at `task` itself, if not before.
+        # The deque never runs empty: it contains `task` itself, which was not answered before it was sent.
+        while by_answer[0].call.last.time < task.call.invoked.time:
             earlier = by_answer.popleft()
             if highest is None or earlier.finish.epoch > highest.finish.epoch:
                 highest = earlier

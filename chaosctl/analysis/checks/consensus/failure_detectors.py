@@ -105,7 +105,9 @@ def _long_crashes(recording: Recording, watches: list[Watch], allowed_ns: int) -
     """Yield the crashes during which a monitor ran for longer than it may take to notice them."""
     for watch in watches:
         for down in intersect_spans(watch.down, watch.watching):
-            # The times between pauses add up. If each pause began the wait anew, short ones would excuse any monitor.
+            # The monitor gets `allowed_ns` of running time to notice the crash, summed over the spans between its
+            # pauses. If the allowance began anew after each pause, a monitor that is paused often would never have to
+            # notice.
             required = []
             left_ns = allowed_ns
             for start_ns, end_ns in unpaused_spans(recording, watch.monitor, down):

@@ -1,7 +1,7 @@
 """Checks that a replaced leader has no effect any more: `one-effective-leader` and `leases-disjoint`.
 
-The first applies to any election algorithm. Two nodes may both believe that they lead, as long as only one of them can
-act (M. Kleppmann, "How to do distributed locking", 2016).
+`one-effective-leader` applies to any election algorithm. Two nodes may both believe that they lead, as long as only one
+of them can act (M. Kleppmann, "How to do distributed locking", 2016).
 
 Each leader has a higher *term* than the one before. It sends that number as a *fencing token* with each write to a
 shared *resource*, which must refuse tokens below the highest that it has seen:
@@ -15,7 +15,7 @@ A *lease* is leadership for a limited time (C. Gray and D. Cheriton, "Leases", 1
 when its holder steps down or crashes:
 
     0.0 s    n1 acquires the lease for 1 s
-    0.8 s    n2 acquires the lease            violation: n1 may still act on its own
+    0.8 s    n2 acquires the lease            violation: the lease of n1 is still valid
 
 Nodes measure the duration with their own clocks, which may drift. So `leases-disjoint` uses the clock of the runner.
 """
@@ -188,7 +188,8 @@ def _may_be_due_to_busy_machine(recording: Recording, lease: LeaseAcquired, riva
 def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, LeaseAcquired | None]]:
     """Yield each lease and renewal, together with another node's lease that was still valid then, if any."""
     valid_leases: dict[str, LeaseAcquired] = {}
-    # The runner may read the last events of an incarnation after its end. A lease in them has no holder any more.
+    # An incarnation is one process of a node, from its start to its exit. The runner may read the last events of a
+    # process after the process has died. We ignore a lease in such a late event, because its holder is gone.
     ended_incarnations: set[tuple[str, int]] = set()
     for event in events_of(recording, LeaseAcquired, LeaseRenewed, SteppedDown, Killed, Exited):
         valid_leases = {node: lease for node, lease in valid_leases.items() if _expiry_ns(lease) > event.time}

@@ -234,7 +234,10 @@ class _Attempt(NamedTuple):
 
 
 class _Promise(NamedTuple):
-    """A `promise` message. It reports the last proposal that the acceptor accepted, or None for both parts."""
+    """A `promise` message, which reports the last proposal that the acceptor has accepted.
+
+    If the acceptor has accepted nothing, `accepted_ballot` and `accepted_value` are both None.
+    """
 
     attempt: _Attempt
     acceptor: str
@@ -242,7 +245,7 @@ class _Promise(NamedTuple):
     accepted_value: object
     message_id: int
     delivered_ns: int = 0
-    """When it reached the proposer. The reader of the log fills this in when it finds the delivery."""
+    """When the promise reached the proposer. `_proposals_in_messages` fills this in when it finds the delivery."""
 
     @classmethod
     def from_row(cls, row: MessageRow) -> Self:
@@ -271,7 +274,10 @@ class _Proposal(NamedTuple):
     promises: list[_Promise]
 
     def backers(self) -> set[str]:
-        """Return the acceptors for a quorum that reports nothing, or has this value under its highest ballot.
+        """Return the acceptors whose promises allow the proposed value. The proposal is right if they form a quorum.
+
+        A quorum allows a value if none of its acceptors reports a value, or if the report with the highest ballot has
+        this very value.
 
         The proposer may have received more promises than it needed, and we do not know which of them it used. So we
         count every acceptor that can be part of such a quorum. For example, n1 reports "x" under ballot 3, n2 reports

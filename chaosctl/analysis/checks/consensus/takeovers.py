@@ -4,9 +4,11 @@
     |────── leader-replaced ─────|                |
     |────── leader-steps-down ────────────────────|
 
-Each must happen within `recovery_timeout`. A shorter overlap is no failure, because a correct lease may have one.
-Raft needs the extension *check-quorum* for the second (D. Ongaro, "Consensus: Bridging Theory and Practice", 2014,
-section 6.2). Without it, an isolated leader keeps its claim, although it can commit nothing.
+Both the takeover and the stepping down must happen within `recovery_timeout`. An *overlap* is a time in which two nodes
+claim to lead. An overlap that ends within the timeout is no failure, because even a correct lease may cause it.
+
+To pass `leader-steps-down`, Raft needs the extension *check-quorum* (D. Ongaro, "Consensus: Bridging Theory and
+Practice", 2014, section 6.2). Without it, an isolated leader keeps its claim, although it can commit nothing.
 """
 
 import math
@@ -28,17 +30,23 @@ from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
-"""Within this time, chaosctl has asked each node again. Only then does it know that a claim has outlasted a limit."""
+"""The time within which chaosctl asks every node again whether it leads.
+
+chaosctl sees a change of leadership only at the next poll, so the checks add this margin to their time limits.
+"""
 
 MAX_UNEXPLAINED_OVERLAP_NS = 5 * NS_PER_S
-"""If two nodes have led for longer, and still do when their fault ends, they may never have stopped by themselves."""
+"""How long an overlap may have lasted when its fault ends, for the check to pass.
+
+After a longer overlap the result is unknown, because the old leader might never have stepped down by itself.
+"""
 
 NEGLIGIBLE_DELAY_DIVISOR = 20
-"""A delay of the machine is ignored if it is shorter than the time that the nodes had, divided by this."""
+"""Short delays of a busy machine do not count. If the nodes had 10 s, we ignore each delay below 10 s / 20."""
 
 
 class AwaitedTakeover:
-    """A fault has waited for a takeover from a leader."""
+    """The need of `LeaderReplaced`: a fault with `until = "takeover"` must have hit a leader."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         why = 'No fault with until = "takeover" hit a leader.'
@@ -60,9 +68,16 @@ class LeaderReplaced:
     needs = (AwaitedTakeover(),)
 
     def judge(self, recording: Recording) -> CheckResult:
+        """Look for a failed leader without a successor, and decide whether the system is to blame.
+
+        A missing successor is a violation only if the old leader had ceased to lead, and the other undamaged voters
+        were a majority. Otherwise the result becomes unknown, and we go on, because a later fault may still show a
+        violation.
+        """
         failures = _counted_failures(recording)
         result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
-        result = CompleteRun().unmet_in(recording) or result  # An interrupt prevents a pass, but undoes no violation.
+        # An interrupted run cannot pass, but a violation that happened before the interrupt still counts.
+        result = CompleteRun().unmet_in(recording) or result
         timeout_ns = recording.info.timing.recovery_timeout_ns
         for fault, old_term, successor in failures:
             had_its_time = recording.complete or fault.end_ns - fault.start_ns >= timeout_ns
@@ -131,7 +146,8 @@ def _find_lasting_overlap(
     for overlap in overlaps:
         since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
         has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
-        # A slow takeover may have used up the time, so the overlap itself must fill half of it.
+        # The timeout runs from the start of the fault, so a slow takeover may use up most of it before the overlap
+        # begins. We therefore also require that the overlap itself lasted for half of the timeout.
         if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
             claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
             evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
@@ -144,7 +160,9 @@ def _find_unsettled_election(recording: Recording, overlaps: Sequence[Overlap]) 
     """Find a fault that waited in vain for a single leader. The result is unknown."""
     timeout_ns = recording.info.timing.recovery_timeout_ns
     for fault, _, _ in leader_failures(recording):
-        # The runner ends this fault early once one leader remains. So the old one was late, or kept coming back.
+        # The runner ends such a fault as soon as a single leader remains. If the fault lasted for the whole timeout,
+        # the old leader may have stepped down too late (an overlap outlasts the fault), or kept coming back (several
+        # overlaps).
         during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
         is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
         if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
@@ -170,6 +188,7 @@ def _find_overlap_cut_short(
 
 
 def _causes_of(overlap: Overlap, faults: Sequence[FaultPeriod]) -> list[FaultPeriod]:
+    """Return the faults that were active when the overlap began."""
     return [fault for fault in faults if fault.start_ns <= overlap.start_ns < fault.end_ns]
 
 

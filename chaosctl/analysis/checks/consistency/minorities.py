@@ -45,7 +45,8 @@ class MinoritySilent:
                 if call.outcome == "ok" and call.last.time < side.end_ns:
                     return _report_minority_answer(recording, call, side)
 
-        # A built-in pattern passes a run that never had a minority. In all other cases, a pass needs a request to one.
+        # The check has tested something only if a client sent a request to a minority, so a pass normally needs such a
+        # request. The exception is a pattern whose run never had a minority: it passes without one.
         needs_request = bool(sides) or recording.info.subject_kind != "pattern"
         if needs_request and not request_count:
             # The lease must expire first. After that, clients get one second to send requests.
@@ -66,7 +67,10 @@ class _Minority(NamedTuple):
     """Identifies the partition among the faults of the run, so that the evidence can cite it."""
 
     def received(self, calls: list[Call]) -> list[Call]:
-        """Return those of the sorted calls that began in this time, and were not retried on the other side."""
+        """Return the calls that began while this side must not serve, and that went only to nodes of this side.
+
+        `calls` must be sorted by the time at which they were sent.
+        """
         first = bisect_right(calls, self.start_ns, key=_sent_ns)
         stop = bisect_left(calls, self.end_ns, key=_sent_ns)
         return [call for call in calls[first:stop] if call.nodes <= self.nodes]
@@ -85,7 +89,8 @@ def _minority_sides(recording: Recording) -> Iterator[_Minority]:
         is_partition = len(fault.row.groups) >= 2
         if not is_partition or start_ns >= fault.end_ns:
             continue
-        # A change of the members or of the leader may have been under way when the partition began.
+        # What counts as a quorum can depend on the members and on the leader, and either may have been changing when
+        # the partition began. So a side is a minority only if it lacks a quorum both at the start and at the end.
         quorums = [quorum_at(recording, fault.start_ns), quorum_at(recording, fault.end_ns)]
         for group in fault.row.groups:
             if not any(quorum.is_met_by(group) for quorum in quorums):

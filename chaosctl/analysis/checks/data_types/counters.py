@@ -93,8 +93,11 @@ def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) 
 def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], reads: list[Call]) -> CheckResult:
     """Each final read must be the sum of all required adds and some of the optional ones.
 
-    An indeterminate add is optional. So is an add that an *unread* node acknowledged, one that answered no final read.
-    That node may be down and have the only copy, so the add can be missing on the others without being lost.
+    An acknowledged add is *required*, and an indeterminate add is *optional*.
+
+    There is one exception. A node that answered no final read is *unread*, and the adds that it acknowledged are
+    optional too. That node may be down and have the only copy, so the other nodes can lack such an add although it is
+    not lost.
     """
     finals = final_reads_of(recording, adds, reads)
     unread = unread_nodes(recording, finals)
@@ -151,7 +154,9 @@ def _find_stale_read(initial: int, adds: list[Call], reads: list[Call]) -> Check
     sent_total = initial
     acknowledged_total = initial
     highest_read = initial
-    proven_extra = 0  # The most by which a read exceeded all successful adds that had been sent by then.
+    # How much the indeterminate adds are proven to have added. This is the largest amount by which a read exceeded the
+    # sum of the successful adds that had been sent by then.
+    proven_extra = 0
     for row, call in sorted(rows, key=lambda pair: pair[0].index):
         match row.f, row.type:
             case "add", "invoke":

@@ -16,7 +16,8 @@ Offsets may have gaps, but a poll must not skip one that holds a message:
     send ["k", "b"]    3
     poll {"k": 0}      {"k": [[3, "b"]]}    violation: offset 1 is skipped
 
-A call's `index` is a position in the history, so a lower index means earlier.
+A *listing* is a call of `list_committed_offsets`. The request and the answer of a call each have an `index`, which is
+their position in the history, so a lower index means earlier.
 """
 
 from bisect import bisect_left
@@ -104,9 +105,9 @@ class _LogHistory:
         yield from self._find_forgotten_commits()
 
     def why_final_polls_incomplete(self, recording: Recording) -> str | None:
-        """Return the reason, or None if every node returned every message.
+        """Return why the final polls do not suffice for a pass, or None if every node returned every message.
 
-        A node that has not returned a message has not always lost it: the run may have ended before the client had
+        A node that has not returned a message need not have lost it: the run may have ended before the client had
         polled that far. `_find_lost_messages` reports the cases that are certain.
         """
         finals = self._final_by_node(self.polls)
@@ -140,7 +141,7 @@ class _LogHistory:
                     yield _violation(why, send, poll)
 
     def _find_conflicting_offsets(self) -> Iterator[CheckResult]:
-        """Find two messages at one offset, and one message at two."""
+        """Find two messages that have the same offset, or a message that appears at two offsets."""
         by_offset: dict[tuple[LogKey, int], _Message] = {}
         by_value: dict[tuple[LogKey, bytes], _Message] = {}
         for message in self.messages:
@@ -181,7 +182,7 @@ class _LogHistory:
             yield _violation(why, self.first_shown_by[key][offset], poll)
 
     def _find_reordered_messages(self) -> Iterator[CheckResult]:
-        """Find a message with a lower offset than one that was acknowledged before it was sent."""
+        """Find a message that was sent after another message was acknowledged, and yet got the lower offset."""
         for key in self.first_shown_by:
             sends = [_sent_message(call) for call in self.acknowledged_sends if call.invoked.value[0] == key]
             by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))

@@ -3,9 +3,9 @@
 If a lock can expire, two clients may both believe that they hold it. Only a resource that compares fencing tokens is
 then safe: M. Kleppmann, "How to do distributed locking" (2016).
 
-An *owner* is the name under which a client acquires and releases the lock. Each acquire has a new one. A *fencing
-token* is the number that comes with each grant, and the *lease* is the time after which a grant expires. Without a
-lease:
+An *owner* is the name under which a client acquires and releases the lock. Each acquire uses a new owner. A *grant* is
+an acquire that succeeded, and a *fencing token* is the number that comes with it. The *lease* is the time after which a
+grant expires. In this example, the lock has no lease:
 
     a acquires    token 7
     b acquires    token 8    violates `mutual-exclusion`: a has not sent its release
@@ -65,27 +65,30 @@ class FreeLockGranted:
     def judge(self, recording: Recording) -> CheckResult:
         """Look for a refusal of a free lock that no unanswered acquire can excuse.
 
-        An acquire without an answer may take the lock at any later time, even after its own release. But it does so
-        only once, and the next grant shows that this is over. So it excuses the refusals between two grants.
+        An acquire without an answer may take the lock at any later time, even after its owner has sent the release. The
+        lock then looks free to us, although the service is right to refuse other owners.
+
+        But each such acquire can take the lock only once, and the next grant shows that the lock was free again. So
+        each unanswered acquire gives the service one *excuse*, which covers all refusals between two grants.
         """
         acquires = calls_of(recording, "acquire")
         suspect_rows = {call.last.index for call in _refusals_of_free_lock(recording)}
         holder: Call | None = None  # The last acquire that got the lock, or may have.
-        excuses = 0
-        is_excused = False  # Until the next grant.
+        unused_excuses = 0
+        is_excused = False  # Whether an excuse has been used since the last grant.
         for call in acquires:
             if call.outcome == "ok":
                 holder = call
                 is_excused = False
             elif call.outcome == "info":
                 holder = call
-                excuses += 1
+                unused_excuses += 1
             elif holder and call.last.index in suspect_rows and not is_excused:
-                if not excuses:
+                if not unused_excuses:
                     node = call.last.node
                     why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
                     return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
-                excuses -= 1
+                unused_excuses -= 1
                 is_excused = True
         refusal_count = sum(call.last.refused for call in acquires)
         return passed("No request was refused while the lock was certainly free.", refused=refusal_count)
@@ -141,7 +144,8 @@ def _lease_ns(recording: Recording) -> int:
 def _first_releases(recording: Recording) -> dict[str, Call]:
     """Return each owner's first release that may have reached the lock.
 
-    A release that met an unavailable service or a conflict did not reach it. One that found no such holder did.
+    A release that failed because the service was unavailable, or because of a conflict, never reached the lock. A
+    release that failed because its owner did not hold the lock did reach it.
     """
     releases: dict[str, Call] = {}
     for call in calls_of(recording, "release"):
@@ -185,10 +189,11 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
 
 
 def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
-    """Yield the refused acquires that no other acquire stood in the way of.
+    """Yield the acquires that were refused although no other acquire kept the lock busy.
 
-    A granted acquire is in the way until the answer to a release says that its owner is gone. Any other is in the way
-    while it is open, because two simultaneous requests may both be refused.
+    A granted acquire keeps the lock busy until the answer to a release shows that its owner no longer holds the lock.
+    Any other acquire keeps the lock busy while it waits for its answer, because two simultaneous requests may both be
+    refused.
     """
     releases = {_owner(call): call for call in calls_of(recording, "release") if _says_owner_is_gone(call)}
     acquires = calls_of(recording, "acquire")
@@ -235,7 +240,8 @@ def _find_falling_token(grants: list[Call]) -> CheckResult | None:
     by_answer = deque(grants)
     highest: Call | None = None
     for call in sorted(grants, key=lambda call: call.invoked.time):
-        while by_answer[0].last.time < call.invoked.time:  # It stops at `call` itself, if not before.
+        # The deque never runs empty: it contains `call` itself, which was not answered before it was sent.
+        while by_answer[0].last.time < call.invoked.time:
             earlier = by_answer.popleft()
             if highest is None or earlier.result["token"] > highest.result["token"]:
                 highest = earlier

@@ -10,6 +10,8 @@ For example, after "a" and then "b" were enqueued and acknowledged, one client d
     a, b, c     c is *invented*
     a, a, b     a is *duplicated*, which `total-queue` allows
     b, a        a is *overtaken*, which `total-queue` allows
+
+A *drain* is an operation that dequeues until the queue is empty, and returns all messages that it took.
 """
 
 import re
@@ -138,15 +140,15 @@ class _QueueHistory:
     """The enqueues and dequeues of one queue by message, each list in order of time."""
 
     initial: tuple[Hashable, ...]
-    """The messages that it had at the start."""
+    """The messages that the queue held at the start."""
     sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     empty_dequeues: list[Call] = field(default_factory=list)
     """The dequeues that found the queue empty."""
     unanswered_dequeue_count: int = 0
-    """Each unanswered dequeue may have taken a message that no client saw."""
+    """How many dequeues and drains got no answer. Each may have taken a message that no client saw."""
     has_unanswered_drain: bool = False
-    """An unanswered drain may have taken any number of them."""
+    """Whether a drain got no answer. Such a drain may have taken any number of messages."""
 
     def record_dequeue(self, call: Call, messages: list[object]) -> None:
         """Record what a dequeue or drain received, and whether it found the queue empty."""
@@ -180,7 +182,7 @@ class _QueueHistory:
 
     @property
     def has_lost_messages(self) -> bool:
-        """Whether it lacks more messages than its unanswered dequeues can have taken."""
+        """Whether the queue lacks more messages than its unanswered dequeues can have taken."""
         return not self.has_unanswered_drain and len(self.missing_from_empty_queue) > self.unanswered_dequeue_count
 
     def invented(self) -> Iterator[_Received]:
@@ -192,7 +194,10 @@ class _QueueHistory:
                 yield _Received(message, dequeues)
 
     def lost_initial(self) -> list[Hashable]:
-        """Return the initial messages that it never gave out, unless unanswered dequeues may have them."""
+        """Return the initial messages that never came out, although a dequeue found the queue empty.
+
+        The list is empty if unanswered dequeues can have taken all messages that are absent.
+        """
         if not self.empty_dequeues or self.has_unanswered_drain:
             return []
         missing = [message for message in self.initial if message not in self.received]
@@ -211,9 +216,9 @@ class _QueueHistory:
         ]
         deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
 
-        # A message is overtaken if one that was sent after its acknowledgement came out before its dequeue began.
-        # We need not try every later message: if any of them overtook it, the first to be received did.
-        # first_received[i] is that message among deliveries[i:].
+        # Message B overtakes message A if B was sent after A was acknowledged, and B came out before the dequeue of A
+        # began. We need not try every later message as B: if any of them overtook A, then so did the one that was
+        # received first. first_received[i] is the delivery that was received first among deliveries[i:].
         first_received = list(deliveries)
         for i in reversed(range(len(deliveries) - 1)):
             candidates = first_received[i + 1], deliveries[i]
@@ -233,7 +238,10 @@ class _QueueHistory:
         return reorderings
 
     def duplicates(self) -> list[_Duplicate]:
-        """Return each message that came out more often than it went in. An invented one may come out once."""
+        """Return each message that came out more often than it went in.
+
+        A message that never went in is reported as invented. It counts as a duplicate only if it came out again.
+        """
         initial_counts = Counter(self.initial)
         repeated = []
         for message, dequeues in self.received.items():
@@ -321,7 +329,7 @@ def _queue_histories(recording: Recording, model: Model) -> list[_QueueHistory]:
                 queue.sent[hashable(without_queue_name(call.invoked.value))].append(call)
             elif call.invoked.f == "dequeue":
                 queue.record_dequeue(call, [] if result is None else [result])
-            else:  # A `drain` dequeues until the queue is empty, and returns all messages that it took.
+            else:  # A drain, whose result is a list of messages.
                 queue.record_dequeue(call, result or [])
         for dequeues in queue.received.values():
             dequeues.sort(key=lambda call: call.last.index)
@@ -347,14 +355,18 @@ def _report_invented(received: _Received) -> CheckResult:
 
 
 def _report_lost(tally: QueueTally) -> CheckResult:
-    """Report the lost messages of all queues. The evidence ends where the first queue first lacked one."""
+    """Report how many messages all queues have lost, with evidence from the first queue that lost any.
+
+    The evidence ends with the earliest dequeue that found this queue empty while it should have held a lost message.
+    """
     why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
     if excused := sum(queue.unanswered_dequeue_count for queue in tally.lossy_queues):
         why += f" Unanswered dequeues explain at most {excused} of them."
 
     queue = tally.lossy_queues[0]
     absent = sorted(queue.missing_from_empty_queue, key=lambda call: call.last.index)
-    lost = absent[queue.unanswered_dequeue_count :]  # Those dequeues may have taken the oldest.
+    # Skip the oldest absent messages, because the unanswered dequeues may have taken them.
+    lost = absent[queue.unanswered_dequeue_count :]
     empty = next(call for call in queue.empty_dequeues if call.invoked.index > lost[0].last.index)
     evidence = [
         operation_evidence(call.last, f"{caller_name(call)} sent {value_text(call.invoked.value)}: ok")
@@ -365,7 +377,10 @@ def _report_lost(tally: QueueTally) -> CheckResult:
 
 
 def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
-    """Report the earliest duplicate. The evidence ends with it, so that the fault before it gets the blame."""
+    """Report the message that was the first to come out too often.
+
+    The evidence ends with the first dequeue too many, so that the report blames the fault before that dequeue.
+    """
     message, calls, allowed = min(duplicates, key=lambda each: each.first_excess_dequeue.last.index)
     why = f"{value_text(message)} came out of the queue {len(calls)} times."
     up_to_first_excess = calls[: allowed + 1]

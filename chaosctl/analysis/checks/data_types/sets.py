@@ -36,10 +36,13 @@ ADD_OPERATIONS = ("add", "broadcast")
 """The operations that add an element to a set."""
 
 SELF_KEYED_TYPES = {int, str}
-"""Types that can be their own key. Others cannot: lists are not hashable, and Python takes `True` and `1.0` for `1`."""
+"""The types of elements that can serve as an `ElementKey` unchanged.
+
+Other types must be encoded, because lists are not hashable, and Python treats `True` and `1.0` as equal to `1`.
+"""
 
 QUANTILES = (("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0))
-"""The quantiles of `stable_ms` in the counts of a result."""
+"""The quantiles that a result gives of `stable_ms`: the time for which reads still lacked a known element."""
 
 ElementKey = Hashable
 """An element in a form that can be a member of a set: a number or a string as it is, anything else as JSON."""
@@ -157,7 +160,11 @@ _Known = dict[ElementKey, _KnownElement]
 
 
 def _known_elements(adds: list[Call], reads: list[Call], unread: set[str]) -> _Known:
-    """Return the added elements that a node acknowledged or returned. An `unread` node may have the only copy."""
+    """Return the added elements that a node acknowledged or returned in a read.
+
+    The `unread` nodes answered no final read, and what they acknowledged or returned does not count. Such a node may be
+    down with the only copy of an element, so we cannot require that element on the other nodes.
+    """
     since_ns = {
         _element_key(add.invoked.value): add.last.time
         for add in adds
@@ -176,11 +183,17 @@ def _known_elements(adds: list[Call], reads: list[Call], unread: set[str]) -> _K
 
 
 def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], finals: list[Call]) -> CheckResult:
+    """Decide whether every final read has every known element.
+
+    A lost element makes the result overdue. Without a loss, the result is still unknown if a node answered no final
+    read, or if a final read lacks an element that may have been added only after that read.
+    """
     lost: _Known = {}
     maybe_late: list[tuple[ElementKey, Call]] = []
     for read in finals:
         for key in known.keys() - _elements_of(read.result):
-            # An add without an answer must show only if another read had returned it before this one began.
+            # A final read must have every acknowledged element. An add without an answer may take effect at any time,
+            # so its element is required only if another read had returned it before the final read began.
             if known[key].is_acknowledged or known[key].since_ns < read.invoked.time:
                 lost[key] = known[key]
             else:
@@ -223,6 +236,7 @@ def _staleness_counts(known: _Known, reads: list[Call]) -> dict[str, int]:
             expected.add(not_yet_known.pop().key)
         stale_until_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
 
+    # For how long each element was stale, in ascending order. An element that no read lacked counts with 0.
     stable_ns = [0] * (len(known) - len(stale_until_ns))
     stable_ns += sorted(until_ns - known[key].since_ns for key, until_ns in stale_until_ns.items())
     counts = {"stale": len(stale_until_ns)}
@@ -275,7 +289,7 @@ def _explain_loss(
     if first_at_node is not first:
         evidence.append(element.evidence_from(first_at_node))
 
-    # The node lost it between the last call that showed it there, and the next read.
+    # The node lost the element between the last call that showed the element there, and the next read.
     at_node = [read for read in reads if read.last.node == final_read.last.node]
     with_it_at_node = filter(element.is_in, at_node)
     last_seen = max(with_it_at_node, key=lambda read: read.last.time, default=first_at_node)

@@ -3,6 +3,13 @@
 It infers from the reads which transaction must come before which: the dependency graph. Then it finds the anomalies
 that the level forbids, most of which are cycles in this graph, and reports the smallest example of each. A history
 without anomalies passes only if its reads gave the check something to compare.
+
+An edge from T1 to T2 in the graph says that T1 must come before T2. Reports label each edge with its reason:
+
+    ww      T2 overwrote a value that T1 wrote
+    wr      T2 read a value that T1 wrote
+    rw      T1 read a value that T2 overwrote
+    time    T1 ended before T2 began
 """
 
 from msgspec.structs import replace

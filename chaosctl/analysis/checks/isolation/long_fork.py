@@ -58,7 +58,9 @@ class LongFork:
         for txn in txns:
             snapshot = _snapshot_of(txn, initial)
             if not snapshot.seen or not snapshot.missed or snapshot in compared:
-                continue  # It orders no two writes, or an equal snapshot has already given the same orders.
+                # A snapshot orders two writes only if it saw one and missed the other. A repeated snapshot adds
+                # nothing.
+                continue
             compared.add(snapshot)
             for seen_key, missed_key in product(snapshot.seen, snapshot.missed):
                 if opposite := witnesses.get((missed_key, seen_key)):

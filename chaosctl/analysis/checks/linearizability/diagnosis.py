@@ -14,8 +14,8 @@ The search only says that no valid order exists. For this history of a register,
 - The *blamed* operation is the one whose answer is most likely wrong: the read. Its only valid answer is 2.
 - An *overwrite* proves that the blamed operation saw a stale value: `write 2` had replaced 1 before the read began.
 
-An `ObjectOperation` is an operation as the search sees it, and `calls[step.number]` is the same one in the history.
-A *cas* is a compare-and-set: it finds one value and stores another.
+A *step* (`ObjectOperation`) is an operation as the search sees it, and `calls[step.number]` is the same operation in
+the history. A *row* is a position in the history. A *cas* is a compare-and-set: it finds one value and stores another.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -151,9 +151,10 @@ def _blame(
 ) -> ObjectOperation:
     """Return the operation whose removal leaves the longest valid prefix. This is usually `last_answered`.
 
-    Its answer ends the invalid prefix, but the wrong answer can be that of an earlier read.
-    Suppose that `write 1` and `write 2` overlap and return, and then reads return 1, 2, 2, 2. The first read fits the
-    order 2, 1, so the prefix ends only with the second. Yet all is valid without the first read, so we blame that one.
+    The answer of `last_answered` ends the invalid prefix, but an earlier read may be the one that is wrong. Suppose
+    that `write 1` and `write 2` overlap and return, and then four reads return 1, 2, 2, 2. The first read fits the
+    order `write 2`, `write 1`, so the history becomes invalid only with the second read. Yet the whole history is valid
+    without the first read, so we blame the first read.
     """
     reads = [step for step in involved if step.f in model.reads and step.number != last_answered.number]
     if not reads:
@@ -172,9 +173,10 @@ def _valid_returns_without(steps: list[ObjectOperation], model: Model, suspect: 
 def _overwrite_before(steps: Sequence[ObjectOperation], model: Model, read: ObjectOperation) -> _Overwrite | None:
     """Return proof that the value of `read` was overwritten before it began, or None.
 
-    The proof needs a value that was written only once, because such a value cannot come back. The object had held it
-    by the time that its write, or a read of it, returned. Suppose that an operation began after that, showed another
-    value, and returned before `read` began. Then the value was gone for good, and that operation is the witness.
+    Say that `read` returned 1. The proof works only if 1 was written just once, because then 1 cannot come back after
+    it is replaced. The object has certainly held 1 by the time that `write 1`, or any read of 1, returns. We look for a
+    *witness*: an operation that began after that time, wrote or read another value, and returned before `read` began.
+    The witness shows that 1 was gone for good.
     """
     value = read.observed
     if value is NO_VALUE or not _is_unique(value, steps, model):
@@ -184,7 +186,7 @@ def _overwrite_before(steps: Sequence[ObjectOperation], model: Model, read: Obje
 
     before_read = [step for step in others if step.end_row < read.invocation_row]
     for step in sorted(before_read, key=lambda step: step.invocation_row, reverse=True):
-        # A cas that found the value came after it, whenever it began.
+        # A cas that found the value must have taken effect after the value was written, no matter when the cas began.
         is_later = step.invocation_row > present_since or step.observed == value
         value_after = step.observed if step.written is NO_VALUE else step.written
         if is_later and value_after not in (NO_VALUE, value):

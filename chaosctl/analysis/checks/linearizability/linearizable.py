@@ -89,9 +89,13 @@ class Linearizable:
 def judge_objects(
     recording: Recording, objects: Objects, model: Model, budgets: tuple[int, ...] = BUDGETS
 ) -> CheckResult:
-    """Return the first violation among the objects of a recording, or else whether all of them could be decided.
+    """Search for a valid order of each object's operations, and merge the outcomes into one result.
 
-    In a service, that is the earliest one, because the fault before it gets the blame.
+    The searches run in rounds with growing `budgets`. A violation on any object fails the check. Otherwise the check
+    passes if every object was decided, and at least one answer could have been wrong.
+
+    We normally stop at the first violation that we find. With real programs, we finish the round and report the
+    violation that happened earliest, because the report blames the fault that came before the violation.
     """
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
@@ -195,16 +199,20 @@ def _why_nothing_compared(model: Model) -> str:
 
 
 def _count_compared(calls: list[Call], steps: Sequence[ObjectOperation], model: Model) -> int:
-    """Count the answers of one object that could have been wrong. With none, a system without storage would pass.
+    """Count the answers of one object that could have been wrong.
 
-    An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
+    A history without such answers proves nothing, because even a system that stores nothing would pass.
+
+    An answer that shows an update always counts. An answer that shows no update, such as a read of null, counts in two
+    cases:
 
     - An update was acknowledged before the call began, so the answer could have missed it.
     - A write was refused before the call began, so the answer could have shown a write that must not take effect.
 
     So `write 5, read null` has one such answer, and `read null, write 5` has none.
     """
-    if isinstance(model, Mutex):  # A lock returns no values. Only a request while another holds it puts it to the test.
+    # A lock returns no values. It is put to the test only if a client requests it while another client holds it.
+    if isinstance(model, Mutex):
         return _count_contended_acquires(calls)
 
     refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)

@@ -43,11 +43,11 @@ class Reveals(Enum):
     """What the result of a successful operation shows about earlier updates."""
 
     UPDATE = auto()
-    """It shows the effect of one, as a read of 5 does."""
+    """The result shows the effect of an update, as a read of 5 does."""
     NO_UPDATE = auto()
-    """It could have shown one but does not, as with a read of null."""
+    """The result could have shown an update but does not, as with a read of null."""
     NOT_A_READ = auto()
-    """It says nothing about the state, as with a write."""
+    """The result says nothing about the state, as with a write."""
 
 
 class Model:
@@ -58,7 +58,10 @@ class Model:
     reads: ClassVar[frozenset[str]] = frozenset()
     """Operations that return the whole state and do not change it."""
     result_operations: ClassVar[frozenset[str]] = frozenset()
-    """Operations whose value is their result, such as a read or a dequeue. For others it is the argument."""
+    """Operations for which `apply` gets the result as its `value`, such as a read or a dequeue.
+
+    For all other operations, `value` is the argument.
+    """
     blind_updates: ClassVar[frozenset[str]] = frozenset()
     """Updates whose effect does not depend on the previous state."""
     resets: ClassVar[frozenset[str]] = frozenset()
@@ -69,7 +72,7 @@ class Model:
     keyed: bool | None = None
     """Whether the history has several objects of this type. None means that the check detects it from the history.
 
-    If it has, each value is `[key, value]`. For a mutex, the value is then the name of the lock.
+    With several objects, each value is `[key, value]`. For a mutex, the value is then the name of the lock.
     """
 
     initial: Hashable = None
@@ -419,4 +422,4 @@ def _as_text(value: object) -> str:
 
 
 OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
-"""Operations whose result reports always show, even if it is null."""
+"""The operations that have a result in any model. A report always shows their result, even if it is null."""

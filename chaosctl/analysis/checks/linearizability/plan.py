@@ -1,5 +1,8 @@
 """Turns the history of one object into the input of the linearizability search: a list of return points.
 
+The history is a list of *steps* (`ObjectOperation`), one for each operation. A *row* is the position of an invocation
+or a return in the history.
+
 The search looks for an order of the operations that explains every answer. It makes choices only when an operation
 returns, and then only among the *pending* operations: those that were invoked and have not returned before. A
 `ReturnPoint` lists these. Each pending operation has a bit, so that a set of them is an int:
@@ -105,7 +108,7 @@ class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
     """An operation that was invoked and has not returned yet. Instances sort by their return."""
 
     return_row: int
-    """END_OF_TIME if the operation is indeterminate."""
+    """The row at which the operation returns, or END_OF_TIME if it is indeterminate."""
     bit: Bits
     opcode: Opcode
     implied_state: StateNumber
@@ -118,7 +121,10 @@ class Candidates(msgspec.Struct, gc=False):
     """The updates that may take effect before a return point."""
 
     updates: list[Pending]
-    """Latest return first. The search pushes them onto a stack, and so tries the earliest return first."""
+    """The pending updates, sorted so that the update which returns last comes first.
+
+    The search pushes them onto a stack in this order, and so begins with the update that returns first.
+    """
     earlier_equals: dict[Bits, Bits]
     """For each update's bit, the equal updates that return earlier. The search tries only the first of equal updates.
 
@@ -152,7 +158,7 @@ class ObjectOperation(msgspec.Struct, frozen=True, gc=False):
     """The result for operations in `Model.result_operations`, otherwise the argument."""
     invocation_row: int
     return_row: int | None
-    """None if the operation is indeterminate."""
+    """The row at which the operation returned, or None if it is indeterminate."""
 
     @property
     def end_row(self) -> int:

@@ -60,23 +60,23 @@ _Configuration = tuple[int, int, Bits, Bits, Trail]
 
 
 _Visits = dict[tuple[int, int, Bits], list[Bits]]
-"""By (position, state, needed), the optional sets with which the search has been there."""
+"""The visited configurations. Each (position, state, needed bits) maps to the optional bits of every visit there."""
 
 
 class LinearizationResult(NamedTuple):
     """The outcome of a search, and the number of configurations that it visited."""
 
     is_linearizable: bool | None
-    """None if the budget or the memory ran out."""
+    """Whether a valid order exists, or None if the budget or the memory ran out before the search could tell."""
     configurations: int
     trail: Trail = None
-    """For a valid history, the input of `trail.order_of`."""
+    """For a valid history, the updates that the search chose. `trail.order_of` turns them into the whole order."""
     valid_returns: int = 0
     """If the search found no order, how far it got: the history has a valid order up to this many returns."""
     conflict: tuple[ObjectOperation, ...] = ()
-    """The conflicting steps, if the zone shortcut found them."""
+    """The operations that contradict each other, if `shortcuts.find_zone_conflict` found the violation."""
     impossible_read_row: int | None = None
-    """The row at which an impossible read returned, if that shortcut found one."""
+    """The row at which the wrong read returned, if `shortcuts.find_impossible_read` found the violation."""
 
 
 def search(steps: Sequence[ObjectOperation], model: Model, budget: int) -> LinearizationResult:
@@ -149,7 +149,10 @@ def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Conf
 
 
 def _record_visit(seen: _Visits, key: tuple[int, int, Bits], optional: Bits) -> bool:
-    """Record a visit and return True, unless the search has been at `key` with a superset of `optional`."""
+    """Return whether a configuration is worth visiting, and if so, record the visit.
+
+    It is not worth visiting if the search has already been at `key` with a superset of `optional`.
+    """
     earlier_visits = seen.get(key)
     if earlier_visits is None:
         seen[key] = [optional]
@@ -186,11 +189,13 @@ def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuratio
         if next_state == NO_STATE or (next_state == state and not is_needed):
             continue  # The update is impossible here, or it is optional and would change nothing.
 
-        hidden = needed & point.blind if is_blind else 0  # Overwriting.
-        still_needed = needed & ~(hidden | bit)
-        still_optional = (optional | hidden) & ~bit
-        # Observation. If nothing uses the result, a blind update can wait or be hidden, and an optional one can be left
-        # out. That does not hold for the update that returns now, or for a needed one that depends on this state.
+        overwritten = needed & point.blind if is_blind else 0  # Overwriting.
+        still_needed = needed & ~(overwritten | bit)
+        still_optional = (optional | overwritten) & ~bit
+        # Observation: we apply an update before its return only if a pending operation can use the new state. Otherwise
+        # a blind update can just as well wait or be overwritten, and an optional update can be left out. Two kinds of
+        # update are always tried: the update that returns now, and a needed update that is not blind, because it may be
+        # possible only in the current state.
         must_be_observed = bit != point.bit and (is_blind or not is_needed)
         if not must_be_observed or _is_observed(transitions, point, next_state, still_needed, still_optional):
             stack.append((position, next_state, still_needed, still_optional, (trail, position, bit)))
@@ -216,7 +221,7 @@ class _Upcoming(msgspec.Struct, gc=False):
     pending_resets: Bits
     """The resets that are pending at the return point."""
     next_read: int
-    """An index into the reads of `_Lookahead`."""
+    """The first read that returns at this return point or later, as an index into `_Lookahead._reads`."""
     next_reset_row: int
     """The row at which the next reset is invoked, or END_OF_TIME if none follows."""
 

@@ -14,8 +14,8 @@ The block has begun by the time that its first operation returns, and cannot end
 - If the return comes first, the zone is *forward*: the block covers all of it.
 - Otherwise the zone is *backward*: the block fits at any instant in it.
 
-The history is linearizable exactly if each block is, no two forward zones overlap, and no backward zone lies inside a
-forward one. Here one does, so the read is stale:
+The history is linearizable exactly if each block is linearizable by itself, no two forward zones overlap, and no
+backward zone lies inside a forward zone. This example breaks the last condition, because its read is stale:
 
     write 1  [--]
     write 2        [--]          backward zone: the register holds 2 at some instant of this write
@@ -32,7 +32,7 @@ read of any other value is impossible:
 Unlike zones, it also works for a history in which the same value is written more than once. But it can only find a
 violation: if it finds none, the search must still decide.
 
-An *update* is a write or a compare-and-set (cas). A cas also observes a value, as a read does.
+A *step* is one operation of the history. An *update* is a write or a cas. A cas also observes a value, as a read does.
 """
 
 from bisect import bisect_left
@@ -127,7 +127,11 @@ class _Block(msgspec.Struct):
     last_invoked: ObjectOperation | None = None
 
     def extend(self, step: ObjectOperation, before: ObjectOperation | None) -> Conflict:
-        """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
+        """Extend the zone by `step`, which must take effect after the step `before`.
+
+        If `step` returned before `before` began, that order is impossible, and we return the two steps as a conflict.
+        Otherwise we return the empty conflict.
+        """
         return_row = step.end_row
         if before is not None and return_row < before.invocation_row:
             return before, step
@@ -182,6 +186,7 @@ def _find_double_replacement(values: _StepsByValue) -> Conflict:
 def _find_block_conflict(values: _StepsByValue, initial: Hashable) -> Conflict:
     """Build a block for the initial value and for each write. Return a conflict within one, or between two."""
     blocks = []
+    # A root is a value with which a block begins. A cas begins no block: it continues the block of the value it found.
     roots = [initial, *(value for value, step in values.writer.items() if step.f != "cas")]
     for root in roots:
         block = _Block(first_return=BEFORE_FIRST_ROW) if root == initial else _Block()
@@ -192,9 +197,11 @@ def _find_block_conflict(values: _StepsByValue, initial: Hashable) -> Conflict:
 
 
 def _add_chain(block: _Block, values: _StepsByValue, value: Hashable) -> Conflict:
-    """Add the chain of operations that starts at `value`. Return two that contradict real time, if any.
+    """Add the chain of operations that starts at `value` to the block.
 
-    The order is fixed: the write, its reads in any order, the cas that replaced it, the reads of that, and so on.
+    The order of a chain is fixed: the write of the value, its reads in any order, the cas that replaced the value, the
+    reads of the new value, and so on. Return two steps for which real time contradicts this order, or () if there are
+    none.
     """
     while True:
         writer = values.writer.get(value)

@@ -1,7 +1,7 @@
 """Reduces a history that is not linearizable to a small counterexample, for `diagnosis` to explain.
 
 A history is *valid* if it is linearizable: some order of its operations respects real time and explains every answer.
-An `ObjectOperation` is one operation. The reduction has two stages:
+A *step* (`ObjectOperation`) is one operation. The reduction has two stages:
 
 1. Cut the history after its first impossible answer. Every prefix of a linearizable history is linearizable, so there
    is a shortest invalid prefix.
@@ -10,8 +10,8 @@ An `ObjectOperation` is one operation. The reduction has two stages:
 
 For the report, `valid_answers` also finds out what a wrong read could have returned instead.
 
-Each question is answered by a search for a valid order. A search that runs out of budget only leaves the counterexample
-larger.
+To learn whether a reduced history is still invalid, we search it for a valid order. If that search runs out of budget,
+we do without the reduction. The counterexample is then larger than necessary, but still correct.
 """
 
 from collections.abc import Hashable
@@ -41,7 +41,10 @@ MAX_TRIED_ANSWERS = 12
 def shortest_invalid_prefix(
     steps: list[ObjectOperation], model: Model, result: LinearizationResult
 ) -> list[ObjectOperation]:
-    """Find the shortest invalid prefix by exponential and binary search. `result` is that of the whole history."""
+    """Find the shortest invalid prefix by exponential and binary search.
+
+    `result` is the outcome of the search over the whole history, which tells us where to start looking.
+    """
     if result.impossible_read_row is not None:
         # A shortcut found the violation without a search, so we do not know yet how far a search gets.
         steps = prefix_until(steps, model, result.impossible_read_row)
@@ -70,7 +73,8 @@ def shortest_invalid_prefix(
 def prefix_until(steps: list[ObjectOperation], model: Model, end_row: int) -> list[ObjectOperation]:
     """Return the history up to row `end_row`. Operations that return later lose their answer.
 
-    Such an update may or may not have taken effect by then. Such a read says nothing, so it is left out.
+    An update that loses its answer becomes indeterminate, because it may or may not have taken effect by `end_row`. A
+    read without its answer says nothing, so it is left out.
     """
     prefix = []
     for step in steps:
@@ -98,7 +102,8 @@ def shrink(steps: list[ObjectOperation], model: Model, last: ObjectOperation) ->
     """
     counterexample = list(steps)
     if isinstance(model, Register):
-        # The zones in `shortcuts` may name the few steps that conflict. If they suffice, we start from them.
+        # For a register, `shortcuts.find_zone_conflict` may name a few steps that contradict each other. If these steps
+        # and their writers are invalid by themselves, we shrink them instead of the whole history.
         conflict = decide_linearizability(steps, model, MAX_CONFIGURATIONS).conflict
         core = _with_writers(steps, (*conflict, last))
         if _is_invalid(core, model):

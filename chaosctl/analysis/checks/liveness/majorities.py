@@ -1,9 +1,21 @@
-"""Does a healthy majority go on while a fault lasts? `progress` looks for life only after all faults have ended.
+"""The check `majority-goes-on`: a healthy majority must keep working while a fault lasts.
+
+The check `progress` does not cover this, because it looks at the system only after all faults have ended.
 
     n1 is away   |──────────────────────────────────────|
     n2 and n3    |──── recovery_timeout ────|  by now they must have a leader
 
-`history/majorities.py` says which nodes are healthy.
+Nodes are *healthy* if no fault touches them or the links between them. A node is *away* if it is stopped, or wholly cut
+off from the healthy majority. `history/majorities.py` has the details.
+
+A *standstill* is a time in which a healthy majority did not work. The check looks for two kinds:
+
+- In a service that elects a leader, the majority had no leader.
+- In a *store*, a service that answers the operations of clients, the majority answered none while a minority was away.
+  The code calls this kind an *absence*.
+
+If the runner repeats a fault after a rest, only the repetition can fail the check. `first_tries` names the faults that
+do not count for this reason.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -34,10 +46,10 @@ from chaosctl.faults.wording import name_nodes
 from chaosctl.support.units import NS_PER_S
 
 MIN_ATTEMPTS = 5
-"""Fewer operations without an answer do not show that a store serves nothing."""
+"""Clients must have sent at least this many operations in vain before we conclude that a store serves nothing."""
 
 MIN_ABSENCE_NS = 2 * NS_PER_S
-"""Any store may stand still for a shorter time, until it notices that a node is away."""
+"""An absence counts only if it lasts this long, because any store needs some time to notice that a node is away."""
 
 
 class MajorityGoesOn:
@@ -61,9 +73,12 @@ class MajorityGoesOn:
         if not recording.info.service.peers:
             return not_applicable(recording, "This check needs a service with three or more peers that fail over.")
         if finding := most_severe([*_judge_election(recording), _judge_store(recording)]):
+            # `PastNetwork` says that a node's connections did not go through chaosctl's network as expected. Then we
+            # cannot be sure which links the faults have hit, and so whether the majority was healthy.
             is_unsure = events_of(recording, PastNetwork)
             return as_suspected(finding, "But the faults may have hit other links too.") if is_unsure else finding
-        if unknown := CompleteRun().unmet_in(recording):  # Only now, because no interrupt undoes a violation.
+        # A complete run is not among the `needs`, because a violation counts even if the run was interrupted later.
+        if unknown := CompleteRun().unmet_in(recording):
             return unknown
         why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
         result = passed(why, faults=len(Phases.of(recording).faults))
@@ -84,7 +99,7 @@ class _Standstill(NamedTuple):
     """A time in which a healthy majority did not go on."""
 
     nodes: frozenset[str]
-    """In an election, that majority. In a store, the nodes that were away."""
+    """For an election, the majority that had no leader. For a store, the nodes that were away."""
     start_ns: int
     end_ns: int
     fault: FaultPeriod
@@ -98,7 +113,7 @@ class _Standstill(NamedTuple):
         return f"for {self.length_ns / NS_PER_S:.1f} s during {self.fault.row.name}"
 
     def is_proven(self, recording: Recording) -> bool:
-        """Return whether it lasted for `recovery_timeout`, and a busy machine left the nodes most of that time."""
+        """Return whether the standstill lasted for `recovery_timeout`, and a busy machine cannot explain it."""
         timeout_ns = recording.info.timing.recovery_timeout_ns
         undisturbed_ns = self.length_ns - time_lost_ns(recording, self.start_ns, self.end_ns)
         return self.length_ns >= timeout_ns and undisturbed_ns >= MIN_ELAPSED_SHARE * timeout_ns
@@ -113,33 +128,39 @@ class _Standstill(NamedTuple):
 def _judge_election(recording: Recording) -> Iterator[CheckResult]:
     """Yield a finding for each time in which a healthy majority lacked a leader for `recovery_timeout`.
 
-    The second pass also counts nodes that are still starting, so what it finds is only suspected.
+    We search twice. In the first pass, a restarted node belongs to a majority only once it is ready. But many programs
+    become ready only when they have a leader, so the second pass counts a node as soon as its process has started. Such
+    a node may really still have been starting, so a finding of the second pass is only suspected.
     """
     if not recording.info.service.peers_elect:
         return
     timeout_ns = recording.info.timing.recovery_timeout_ns
     victories_ns = {term.start_ns for term in terms_of(recording)}
     for with_starting in (False, True):
-        for each in _times_without_leader(recording, with_starting=with_starting):
-            is_ended_by_leader = each.end_ns in victories_ns
+        for standstill in _times_without_leader(recording, with_starting=with_starting):
+            is_ended_by_leader = standstill.end_ns in victories_ns
+            # chaosctl sees a new leader only at the next poll, so the election may have ended a little earlier.
             needed_ns = timeout_ns + POLLING_MARGIN_NS if is_ended_by_leader else timeout_ns
-            if each.length_ns < needed_ns or each.fault.row.name in first_tries(recording):
+            if standstill.length_ns < needed_ns or standstill.fault.row.name in first_tries(recording):
                 continue
-            names = name_nodes(sorted(each.nodes))
-            why = f"{names} were a healthy majority, but had no leader {each.phrase}."
+            names = name_nodes(sorted(standstill.nodes))
+            why = f"{names} were a healthy majority, but had no leader {standstill.phrase}."
             finding = violated(
                 f"{why} {longer_recovery_advice(timeout_ns)}",
-                each.evidence(f"{names} had no leader"),
+                standstill.evidence(f"{names} had no leader"),
             )
-            finding = replace(finding, leaderless_ns=each.length_ns)
+            finding = replace(finding, leaderless_ns=standstill.length_ns)
             if not with_starting:
-                yield finding if each.is_proven(recording) else suspected_on_busy_machine(finding, recording)
-            elif each.nodes & nodes_down_at(recording, each.end_ns - 1) and not is_ended_by_leader:
+                yield finding if standstill.is_proven(recording) else suspected_on_busy_machine(finding, recording)
+            elif standstill.nodes & nodes_down_at(recording, standstill.end_ns - 1) and not is_ended_by_leader:
                 yield as_suspected(finding, "One of them was not `ready` yet, so it may still have been starting.")
 
 
 def _longest_first_miss_ns(recording: Recording) -> int:
-    """Return the longest time without a leader in a step that was repeated. It is no failure, but it is downtime."""
+    """Return the longest time without a leader during the first try of a fault that was later repeated.
+
+    A first try cannot fail the check, but its time without a leader is still downtime.
+    """
     repeated = first_tries(recording)
     if not (repeated and recording.info.service.peers_elect):
         return 0
@@ -158,7 +179,7 @@ class _Interval(NamedTuple):
     last_leader: str
 
     def leaderless_majority(self, among: Collection[str]) -> frozenset[str]:
-        """Return those of the nodes that are a healthy majority without a leader; empty if there are none."""
+        """Return a healthy majority `among` these nodes that lacks a leader, or an empty set if there is none."""
         return self.cluster.without_leader(self.leaders, self.last_leader, among)
 
 
@@ -170,7 +191,8 @@ def _times_without_leader(recording: Recording, *, with_starting: bool) -> Itera
     current: _Standstill | None = None
     for interval in _intervals_under_faults(recording, with_starting=with_starting):
         if current and current.end_ns == interval.start_ns:
-            # Only nodes that were healthy all along prolong it, because another majority needs its own time to elect.
+            # A standstill continues into the next interval only if enough of its own nodes are still a healthy
+            # majority. A different majority needs its own time to elect a leader, so it begins a new standstill.
             remaining = interval.leaderless_majority(among=current.nodes)
             if remaining:
                 current = current._replace(nodes=remaining, end_ns=interval.end_ns)
@@ -225,15 +247,17 @@ def _rows_ended_by(faults: Sequence[FaultPeriod], time_ns: int) -> list[FaultRow
 
 
 def _judge_store(recording: Recording) -> CheckResult | None:
-    """Return a finding if the store served nothing whichever node was away.
+    """Return a finding if the store needs all of its nodes: each was away once, and the others then served nothing.
 
-    It is certain only if each absence lasted for `recovery_timeout`, because a fixed primary may wait a few seconds for
-    a lost standby, and then go on.
+    The finding is certain only if each absence lasted for `recovery_timeout`, because a fixed primary may wait a few
+    seconds for a lost standby, and then go on.
     """
     info = recording.info
     absences = sorted(_stopping_absences(recording), key=lambda each: (each.is_proven(recording), each.length_ns))
     longest: dict[str, _Standstill] = {}
-    for absence in absences:  # The last one of each node remains: a proven one if there is any, and the longest.
+    # Keep the most convincing absence of each node. Later entries overwrite earlier ones, so the sort above makes a
+    # proven absence win over an unproven one, and then a longer absence over a shorter one.
+    for absence in absences:
         longest |= dict.fromkeys(absence.nodes, absence)
     if len(longest) < len(info.service.peers):
         return None
@@ -250,7 +274,10 @@ def _judge_store(recording: Recording) -> CheckResult | None:
 
 
 def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
-    """Yield each fault that alone took a minority away, if clients asked the other nodes and got no answer."""
+    """Yield each time in which a minority was away, and clients asked the other nodes without getting any answer.
+
+    A fault counts only if no other fault overlaps it.
+    """
     info = recording.info
     if not info.service.peers:
         return

@@ -37,7 +37,7 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 MAX_SHOWN_OPERATIONS = 6
 
 MIN_LOSSY_ATTEMPTS = 30
-"""On a network that always loses messages, fewer attempts in a row may all fail by chance."""
+"""On a lossy network, an outage must last for this many attempts, because fewer may all be lost by chance."""
 
 MAX_TIMEOUT_SHARE = 0.1
 """If a larger share of operations times out before the first fault, the service is overloaded."""
@@ -68,7 +68,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
     if advice:
         return untested(why, *evidence).with_advice(advice)
 
-    # A pattern declares how long it needs to recover. Once it had that time, it waits for something that never comes.
+    # We advise a longer wait only if that may help. A pattern declares how long it needs to recover, so a pattern that
+    # had this time is stuck. For any other system we do not know the time, and a longer wait may always help.
     recovery_ns = to_ns(recording.info.timing.recovery)
     may_need_longer = recording.info.subject_kind != "pattern" or outage.timeout_ns < recovery_ns
     if not worst.is_required:
@@ -111,7 +112,9 @@ def _tight_timeout_advice(recording: Recording) -> str | None:
     latencies_ms = [
         (call.last.time - call.invoked.time) / NS_PER_MS for call in calls_of(recording) if call.outcome == "ok"
     ]
-    if not latencies_ms or overloads_of(recording):  # Then answers waited in a queue, which is empty by now.
+    # After an overload, the latencies do not show that the timeout is too tight: they include the wait in a queue that
+    # is empty by now.
+    if not latencies_ms or overloads_of(recording):
         return None
     usual_ms = median(latencies_ms)
     timeout_ms = recording.info.timeout * 1000
@@ -139,7 +142,10 @@ def _overload_advice(recording: Recording) -> str | None:
 
 
 def _always_timed_out(recording: Recording, operation: UnservedOperation) -> bool:
-    """Return whether it timed out, and no call of its kind got an answer. If the history has none, all calls count."""
+    """Return whether the operation timed out, and no call of its kind got an answer in the whole run.
+
+    If the history has no call of this kind, we look at the calls of all kinds instead.
+    """
     calls = calls_of(recording, operation.kind) or calls_of(recording)
     return operation.error == "net-timeout" and not any(call.is_answered for call in calls)
 
@@ -179,7 +185,7 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOper
     """Say what was not served, for how long chaosctl waited, and whether a restart helped."""
     text = _symptom_text(outage, worst)
 
-    # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
+    # A stepwise run applies one fault at a time and waits for the recovery after each, so we can name the cause.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
     if recording.info.setup.is_stepwise and earlier_faults:
         text += f" after {earlier_faults[-1].name}"

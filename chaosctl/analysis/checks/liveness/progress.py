@@ -9,7 +9,8 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     a worker takes no job until chaosctl restarts it, or keeps exiting with an error
     a simulated n1 promises to answer or refuse each request, and does neither (see `ignored_requests`)
 
-`no-exceptions` looks only for the first of these, which is certain in any prefix of a run.
+The check `no-exceptions` looks only for a node that ends on its own. No later event can repair that, so this check can
+also judge a run that is not finished.
 """
 
 from msgspec.structs import replace
@@ -156,7 +157,7 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
 
 
 def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
-    """Find a node or an account that refuses for good what the balances allow."""
+    """Find a node or an account whose withdrawals, transfers or orders keep being refused despite enough balance."""
     lasting = [series for series in lasting_refusals(recording) if series.node not in damaged_nodes(recording)]
     if not lasting:
         return None
@@ -179,7 +180,11 @@ def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
 
 
 def _find_garbled_answer(recording: Recording) -> CheckResult | None:
-    """Find a damaged node whose answer is neither a value nor an error. That may be its way to refuse, or garbage."""
+    """Find a node with a damaged file that answered a final read with neither a value nor an error.
+
+    Such a node is allowed to refuse. We cannot tell whether the answer is a refusal or corrupt data, so the result is
+    unknown.
+    """
     for node in sorted(damaged_nodes(recording)):
         for call in failed_final_reads(recording, node):
             if call.error in ("malformed", "not-supported"):
@@ -189,7 +194,12 @@ def _find_garbled_answer(recording: Recording) -> CheckResult | None:
 
 
 def _failed_exits(recording: Recording) -> list[Exited]:
-    """Return the exits that count against the system. If nodes may exit, they must still be able to start."""
+    """Return the exits that count against the system.
+
+    Normally every unexpected exit counts, unless a bug in one of chaosctl's built-in patterns caused it. If the
+    experiment allows nodes to exit, an exit counts only if the node could not start: neither the process that exited
+    nor a later process of that node became ready.
+    """
     unexpected = [event for event in events_of(recording, Exited) if not event.expected and event.bug is None]
     if recording.info.contract.tolerates_exits:
         return [event for event in unexpected if not _became_ready(recording, event)]

@@ -5,8 +5,9 @@ A request has no transaction ID, so the check groups both by their *legs*, the c
 a1 has the legs (("a0", -5), ("a1", 5)). If three such requests were acknowledged, but only two such transactions exist,
 that is a violation. If the third transaction exists and can still commit, the result is only *overdue*.
 
-Other nodes report nothing. There, the answers give a lower and an upper bound for each account, and the final *audit*,
-a client's read of all balances, must lie between them.
+The nodes of other systems do not report their transactions. For these systems, the answers to the transfers give a
+lower and an upper bound for the balance of each account. The final *audit*, a client's read of all balances, must lie
+between these bounds.
 """
 
 from collections import Counter
@@ -83,6 +84,8 @@ def _judge_commits(recording: Recording) -> CheckResult:
     outcomes = Counter(call.outcome for group in calls.values() for call in group)
     if not outcomes["ok"]:
         return too_few_operations(recording, "No client received the outcome of a transaction.")
+    # The check passes. Count the acknowledged requests that are still being committed, so that the result mentions
+    # them.
     unfinished = 0
     for legs, group in transactions.items():
         acknowledged_count = sum(call.outcome == "ok" for call in calls[legs])
@@ -230,7 +233,10 @@ def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:
 
 
 def _last_read_as_audit(recording: Recording) -> list[Audit]:
-    """Return the last read of all balances as an audit, if there is one, because Jepsen's bank test has no audits."""
+    """Return a list with the last read of all balances as its only audit, or [] if there is no such read.
+
+    This is for histories of Jepsen's bank test, which has no operation `audit`.
+    """
     reads = balance_reads(recording)
     if not reads:
         return []

@@ -139,8 +139,9 @@ class NothingReserved:
 
     def judge(self, recording: Recording) -> CheckResult:
         # In Try-Confirm-Cancel, a participant reserves money when it prepares. When a client audits the balances, the
-        # participant lists its reservations in the event `Frozen`. A transaction in doubt rightly holds one, and a
-        # later step may release one. So a list counts only if its node has no such transaction and did nothing after.
+        # participant lists its reservations in the event `Frozen`. A listed reservation is not always a leak: a
+        # transaction in doubt rightly holds its reservation, and a later commit or abort may have released it. So we
+        # judge a node's list only if the node has no transaction in doubt, and the list is the node's last event.
         last_events = {event.node: event for event in events_of(recording, Frozen, Prepared, Committed, Aborted)}
         in_doubt = {branch.node for branch in branches_of(recording) if branch.is_in_doubt}
         lists = [event for node, event in last_events.items() if isinstance(event, Frozen) and node not in in_doubt]
@@ -196,9 +197,10 @@ class HeuristicsTold:
 
 
 def _find_mixed_outcome(transaction: DistributedTransaction) -> CheckResult | None:
-    """Find a transaction that one participant committed, although one aborted it or voted no.
+    """Find a transaction that has a commit, although some participant aborted it or voted no.
 
-    A branch has a vote of no only if its participant voted yes to no other copy of the prepare.
+    A participant may get the same prepare twice, and vote yes once and no once. That is no objection, because the yes
+    binds the participant. `transactions_of` has already left such a vote of no out of the branch.
     """
     commits = transaction.events_of_type(Committed)
     last_steps = [branch.last_event for branch in transaction.branches.values() if not branch.events_of_type(Committed)]
@@ -215,7 +217,10 @@ def _find_mixed_outcome(transaction: DistributedTransaction) -> CheckResult | No
 
 
 def _find_reversed_decision(transaction: DistributedTransaction, disk_loss_nodes: set[str]) -> CheckResult | None:
-    """Find a node that changed its decision, unless its disk lost data and with it perhaps the first decision."""
+    """Find a node that changed its decision.
+
+    A node whose disk lost data is excused, because the first decision may have been among the lost data.
+    """
     first_decisions: dict[str, Decided] = {}
     for later in sorted(transaction.decisions, key=attrgetter("time")):
         first = first_decisions.setdefault(later.node, later)
@@ -226,7 +231,11 @@ def _find_reversed_decision(transaction: DistributedTransaction, disk_loss_nodes
 
 
 def _find_withdrawn_commit(recording: Recording, committed: list[DistributedTransaction]) -> CheckResult | None:
-    """Find a commit that a participant can never follow, because the broker has deleted its half message."""
+    """Find a commit that a participant can never follow, because the broker has deleted its half message.
+
+    A *half message* is a message that the broker holds back until the sender's transaction has committed. Once the
+    broker has deleted it, the receiving participant will never hear of the transaction.
+    """
     withdrawals = {event.message: event for event in events_of(recording, MessageWithdrawn)}
     for transaction in committed:
         withdrawal = withdrawals.get(transaction.gid)
@@ -278,7 +287,10 @@ def _report_partial_commit(
 
 
 def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
-    """Find a node whose commits do not add up to its final balances: it may have applied one twice without an event."""
+    """Find a node whose reported commits do not add up to its final balances.
+
+    Such a node may have applied a transaction twice, and reported only one commit.
+    """
     for replay in replays_of(recording):
         fits_balances = replay.included is not None
         if not fits_balances and replay.is_certain:  # Certain: no commit came after the balances were read.
@@ -321,4 +333,5 @@ def _step_verb(event: TransactionEvent) -> str:
 
 
 def _transaction_text(gid: str) -> str:
+    """Name a transaction in a report. The ID "c1-1/back" belongs to the transaction that undoes the transfer "c1-1"."""
     return f"the compensation of {transfer_id_of(gid)}" if gid.endswith("/back") else gid

@@ -11,7 +11,8 @@ of -5:
     that transfer is stuck                   overdue
     there is no such transfer                violation
 
-Nothing needs subtracting if one answer has all accounts: the audit of a full replica, or a read in Jepsen's bank test.
+If one answer contains all accounts, its total must be right as it is, and we subtract no transfers. That applies to the
+audit of a full replica, and to a read in Jepsen's bank test.
 """
 
 from collections import Counter
@@ -153,9 +154,9 @@ class _BegunTransfers(NamedTuple):
     """The gids of the transactions that at least one node has committed."""
 
     in_progress: set[str]
-    """Those that were decided so shortly before the end that other nodes need not have committed them yet."""
+    """The transactions decided so shortly before the end that other nodes need not have committed them yet."""
     due: set[str]
-    """All others. By the end, each must be complete or undone, and so must leave the total unchanged."""
+    """All other transactions. By the end, each must be complete or undone, and so must leave the total unchanged."""
 
 
 def _begun_transfers(recording: Recording) -> _BegunTransfers:
@@ -172,7 +173,12 @@ def _begun_transfers(recording: Recording) -> _BegunTransfers:
 
 
 def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus: int) -> CheckResult:
-    """Decide whether transfers in progress, stuck transfers or nothing explain a surplus, which may be negative."""
+    """Judge final audits whose total of `unit` (money or goods) is off by `surplus`, which may be negative.
+
+    The check passes if transfers in progress explain the surplus. The result is overdue if it takes stuck transfers to
+    explain the surplus, and a violation if no transfers do. It is unknown if we cannot tell which commits the audits
+    include.
+    """
     in_progress, due = _begun_transfers(recording)
 
     # A replay applies a node's commits to its opening balances until they equal its audit. That tells us which commits

@@ -13,7 +13,7 @@ A missing effect may only be late, because a job queue can retry work after minu
 the last result of these queries, the *final reading*.
 
 A missing effect counts as lost if no work was pending, or if the experiment's deadline had passed. Otherwise it is only
-*suspected*: the result is unknown, and tells the user how to get a definite one.
+*suspected*: the result is unknown, and tells the user how to get a definite result.
 """
 
 from collections import Counter
@@ -101,7 +101,10 @@ def _find_duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[Check
 
 
 def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
-    """Find an ID in the answers to two operations. The effects of one would hide the loss of the other."""
+    """Find two different operations that were answered with the same ID.
+
+    Effects are counted by ID, so the effects of one operation would hide that those of the other were lost.
+    """
     first_attempts: dict[tuple[str, str], RequestAttempt] = {}
     for attempt in attempts:
         row = attempt.row
@@ -181,7 +184,10 @@ def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trac
 
 
 def _outcome_names(final: FinalReading) -> list[str]:
-    """Return the names of the valid combinations of effects, each once, in the order of the contracts."""
+    """Return the names of the outcomes in all contracts, each once and in order.
+
+    An *outcome* is one combination of effects that a contract accepts as complete.
+    """
     names: list[str] = []
     for contract in final.contracts.values():
         names += [name for name in contract.outcomes if name and name not in names]

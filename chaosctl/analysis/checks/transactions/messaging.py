@@ -48,7 +48,9 @@ class NothingLeft:
     """
 
     rank = Rank.PROGRESS
-    timing = Timing.NODE_ORDER  # For a delivery too many. All other findings are overdue.
+    # The only violation is a message that was delivered too often, which shows in its node's own events. All other
+    # findings are only overdue, so they do not affect the timing.
+    timing = Timing.NODE_ORDER
     needs = (Reported("message_stored"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -91,6 +93,10 @@ class AcknowledgedMessages:
     needs = (Reported("message_acknowledged"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
+        """Pass if no message that is due still waits for its consumer.
+
+        Otherwise tell three cases apart: a message is lost, the broker still holds it, or its queue has stalled.
+        """
         messages = acknowledged_messages(recording)
         cutoff_ns = settled_by_ns(recording)  # A message that was acknowledged later may still be on its way.
         due = [message for message in messages if message.acknowledgement.time <= cutoff_ns]

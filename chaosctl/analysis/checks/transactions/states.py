@@ -3,8 +3,8 @@
 A state is an event's name, followed by its decision if it has one: "prepared", "decided abort". A *compensation* is a
 transaction that undoes an earlier one, and its states end with "back": "committed back".
 
-The pattern declares the table. For each state, it lists every state that may come at any later time, not only the next
-one. So if a crash loses the event in between, the others still fit the table.
+The pattern declares the table. For each state, the table lists every state that may come at any later time, and not
+only the next state. So if a crash loses one event of a transaction, the remaining events still fit the table.
 
 For example, take the table {"prepared": ["committed", "aborted"], "committed": [], "aborted": []}. A node violates it
 if it reports one transaction as prepared, aborted and then committed.
@@ -81,7 +81,10 @@ class _StateReport(RecordedEvent):
 
 
 def _reports_by_subject(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
-    """Return the reports by (node, subject), in order. States outside the table, such as repairs, are skipped."""
+    """Return what each node reported about each transfer, in order. The keys are (node, ID of the transfer).
+
+    A report is skipped if the table does not list its state, as for a transaction that repairs a transfer.
+    """
     table = recording.info.vocabulary.states
     event_names = [state.split()[0] for state in table]
     rows = node_events(recording, *event_names)

@@ -67,15 +67,19 @@ class Exited(RunnerEvent):
 
     status: int | None = None
     expected: bool = True
-    """False if the node exited on its own, unless a disk error or a damaged file allows that."""
+    """Whether chaosctl caused or allows this exit.
+
+    An exit that the node makes on its own is normally unexpected. It is allowed only after a fault has given the node a
+    disk error or damaged one of its files.
+    """
     was_starting: bool = False
     """Whether the node was still starting up."""
     error: str = ""
     """The line of stderr that most likely gives the cause."""
     bug: str | None = None
-    """The exception, if the node ran one of chaosctl's built-in protocols (patterns)."""
+    """The exception that ended a built-in pattern. Such an exception is a bug in chaosctl itself."""
     user_error: str | None = None
-    """The exception, if it came through a file of the user."""
+    """The exception that ended the node, if its traceback passes through one of the user's files."""
 
 
 class FileDamaged(RunnerEvent):
@@ -94,7 +98,11 @@ class NoFileDamaged(RunnerEvent):
 
     occurrence: int
     reason: Literal["no-file", "no-minority"]
-    """No file with data matched, or more than a minority of the nodes would have been damaged."""
+    """Why nothing was damaged.
+
+    "no-file" means that no file with data matched. "no-minority" means that more than a minority of the nodes would
+    have been damaged.
+    """
 
 
 class Unread(RunnerEvent):
@@ -120,7 +128,7 @@ class CpuUsed(RunnerEvent):
     wait_ns: int
     """The longest time that a message or a timer had waited for its turn, without pauses of the node."""
     dropped: int
-    """Messages that found the queue full while the node was running."""
+    """How many messages were dropped because the inbox was full while the node was running."""
 
     @property
     def span(self) -> tuple[int, int]:
@@ -128,27 +136,39 @@ class CpuUsed(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """For the nth time, a node passed a point at which a fault is waiting."""
+    """For the nth time, a node passed a point at which a fault is waiting.
+
+    A *point* is a place in a pattern's code, or a file call of a real program, at which a fault can strike.
+    """
 
     point: str
     nth: int
     unsynced: list[str] | None = None
-    """If the node crashes here: the keys that it has written, but not synced. They begin with the name of a role."""
+    """The keys that the node has written but not synced, if it crashes here. Each key begins with a role's name."""
     file_calls: tuple[str, ...] = ()
-    """Of a real program: the last calls in its data folder that have happened, such as "write log (3 times)"."""
+    """The last file calls that a real program has made in its data folder, such as "write log (3 times)"."""
 
 
 class FileStepSeen(RunnerEvent):
-    """A real program took a step in its data folder. Only a run with a fault at such a point records these."""
+    """A real program made a file call in its data folder, such as a write or a rename.
+
+    A run records these events only if one of its faults waits for a file call.
+    """
 
     step: FileStep
     count: int
-    """How many steps like this it has taken since its start or its last action. Only powers of 2 are recorded."""
+    """How many such calls the program has made since its start, or since an operator's last action on it.
+
+    The event is recorded only when this count is a power of 2.
+    """
     is_leader: bool = False
 
 
 class WritesUnseen(RunnerEvent):
-    """A real program has prepared a way to write that has no points, such as "mmap"."""
+    """A real program has set up a way to write that chaosctl cannot observe, such as "mmap".
+
+    These writes pass no point at which a fault could strike.
+    """
 
     mechanism: str
     path: str = ""
@@ -203,6 +223,8 @@ class ScenarioLearned(RunnerEvent):
 
     request_count: int
     """How many requests of each iteration count for the metrics."""
+    other_operations: tuple[str, ...] = ()
+    """The rest of the load: the names in the `operations` tables of the file."""
 
 
 class IterationFailed(RunnerEvent):
@@ -211,23 +233,27 @@ class IterationFailed(RunnerEvent):
     why: str
 
 
-# Recovery in a stepwise run.
+# Recovery in a stepwise run. Such a run injects its faults in *steps*. A step is one fault, or a few faults that belong
+# together. After each step, the runner waits until the system serves again.
 
 
 class StepEnded(RunnerEvent):
     """In a stepwise run, a fault and the wait for recovery from it are over."""
 
     fault: str
-    """Of a pair of faults, the second."""
+    """The name of the step's fault. If the step has several faults, this names the last one, which reports blame."""
     has_recovered: bool = False
     held_back: tuple[str, ...] = ()
     """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
     number: int = 0
-    """Counts the steps of the file from 1. Faults that begin together are one step."""
+    """The position of this step among the steps of the experiment file, counted from 1."""
 
 
 class StepRepeated(RunnerEvent):
-    """The system did not go on in an `adaptive` step, so that is repeated after `recovery_timeout` without faults."""
+    """The system stood still during a step with `adaptive = true`, so the runner tries that step once more.
+
+    Before the repetition, the system gets a rest of `recovery_timeout` without faults.
+    """
 
     faults: tuple[str, ...]
     """The names of the faults of the first try."""
@@ -248,7 +274,10 @@ class FileCutShort(RunnerEvent):
 
 
 class FaultLengthened(RunnerEvent):
-    """A fault that chaosctl has chosen lasts `length_ns`, because the slowest takeover so far took `takeover_ns`."""
+    """The runner extended a fault to `length_ns`, so that the fault outlasts an election.
+
+    `takeover_ns` is the longest time that a new leader has needed to take over so far.
+    """
 
     fault: str
     length_ns: int
@@ -256,16 +285,20 @@ class FaultLengthened(RunnerEvent):
 
 
 class NotTried(RunnerEvent):
-    """A stepwise run skipped a fault, or found that one of its own choice does not apply to this system."""
+    """A stepwise run skipped a fault, or found that a fault which chaosctl had chosen does not apply to this system."""
 
     fault: str
     why: str
 
 
 OutageSymptom = Literal["fails", "refuses", "exits", "unsettled"]
-"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop.
+"""The way in which a system fails to serve.
 
-An election is "unsettled" without a single leader. That concerns no one node, and the error is a whole clause.
+- "fails": a node answers with errors, or not at all.
+- "refuses": a node refuses every operation of one kind.
+- "exits": a node keeps exiting with an error.
+- "unsettled": the nodes have not agreed on a single leader. This concerns no particular node, so
+  `UnservedOperation.node` is empty, and its `error` is a whole clause such as "n2 did not name the leader".
 """
 
 
@@ -282,7 +315,7 @@ class UnservedOperation(msgspec.Struct, frozen=True):
     """Whether the run shows that a healthy system serves it."""
     symptom: OutageSymptom = "fails"
     key: str = ""
-    """Set if the operation fails only for this key."""
+    """The key for which the operation fails, if it fails only for one key. Otherwise it is empty."""
 
 
 class NotRecovered(RunnerEvent):
@@ -294,7 +327,7 @@ class NotRecovered(RunnerEvent):
     unserved: list[UnservedOperation]
     """The operations that still did not succeed."""
     until_ns: int
-    """When the wait ended. A restart may lie between that and this event."""
+    """When the wait ended. The event itself may be later, because the runner may first try a restart."""
     was_stuck: bool = False
     """Whether the system served again once the runner had restarted its programs."""
 
@@ -402,7 +435,7 @@ class ServerStarted(ServerEvent):
     kind: str = ""
     """The product, such as "redis"."""
     promise: str = ""
-    """For a broker: what it does with a message before it acknowledges it."""
+    """A broker's durability setting: what the broker does with a message before it acknowledges the message."""
 
 
 class ServerKilled(ServerEvent):
@@ -429,7 +462,10 @@ class MachineBusy(RunnerEvent):
     timeout_key: str | None = None
     """The key that sets this limit, if it is known."""
     shortest_timer_ns: float = 0
-    """A shorter delay can only reorder the steps of a script, so it never explains why something is overdue."""
+    """The length of the experiment's shortest timer.
+
+    A delay below this length can only reorder the steps of a script, so it never explains why something is overdue.
+    """
     is_saturated: bool = False
     """Whether the run's own processes needed more CPU than there is. All of that time then counts as a delay."""
     delays: tuple[tuple[float, float], ...] = ()

@@ -56,7 +56,7 @@ class Evidence(msgspec.Struct, frozen=True):
     node: str = ""
     """A node whose stderr may explain the finding."""
     untimed_text: str = ""
-    """If `text` names the time: the sentence without it, for tables with a column of times."""
+    """The sentence without its time, for tables that have a column of times. If this is empty, they show `text`."""
 
 
 class LinearizationStep(msgspec.Struct, kw_only=True):
@@ -115,18 +115,24 @@ class Rank(IntEnum):
 
 
 CountedHarm = Literal["lost-writes", "doubled-writes", "stale-reads", "damaging-writes"]
-"""The kinds of harm that a run counts. They are metrics, except for `CheckResult.doubled_count`."""
+"""The kinds of harm of which a run counts the cases.
+
+Each is the name of a metric, except "doubled-writes", whose number comes from `CheckResult.doubled_count`.
+"""
 
 
 class Harm(msgspec.Struct, frozen=True):
     """What a failure of a check means to clients. A check declares it as `harm = Harm("lock held twice")`."""
 
     text: str
-    """A few words for the row "consistency". They must also read well after "no", as in "no lock held twice"."""
+    """A few words for the row "consistency" of a report. They must also fit after "no", as in "no lock held twice"."""
     counted_as: tuple[CountedHarm, ...] = ()
-    """The counted harm that the check forbids. If a run has some, reports give that number in place of `text`."""
+    """The counts that measure this harm. If such a count is above 0, reports give that number in place of `text`."""
     is_main: bool = True
-    """Whether it is what the workload is about. After a pass, reports name such harm before "no write lost"."""
+    """Whether this is the harm that the workload mainly tests for, as "lock held twice" is for a lock.
+
+    After a pass, reports say that this harm did not occur before they say "no write lost".
+    """
     is_outage: bool = False
     """Whether clients only go unserved, so that the check says nothing about consistency."""
 
@@ -153,11 +159,11 @@ class CheckResult(msgspec.Struct, frozen=True):
     counts: dict[str, int] = {}
     """How much the check compared, such as the number of reads. Their names mean nothing to chaosctl."""
     contradiction: Counterexample | None = None
-    """Why no order of effects exists, for the drawing."""
+    """The counterexample that reports draw if the history is not linearizable."""
     cycle: Cycle | None = None
     """The dependency cycle between transactions, for the drawing."""
     overdue: Overdue | None = None
-    """Set if the finding is about something that may still happen."""
+    """What the check still waited for, if it found something that has not happened yet but still may."""
     rank: Rank = Rank.PROTOCOL
     is_suspected: bool = False
     """The check found something, but the run was too short or too disturbed to call it a failure."""
@@ -170,9 +176,9 @@ class CheckResult(msgspec.Struct, frozen=True):
 
     # What reports need to know about the harm.
     harm: Harm | None = None
-    """As the check declares it."""
+    """What a failure of this check means to clients, if the check declares that."""
     tells_loss: bool = False
-    """Whether `why` and the evidence are about lost writes, so that reports need not add those."""
+    """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""
     doubled_count: int = 0
     """How many messages or effects the check has found more than once."""
     has_exits: bool = False
@@ -209,7 +215,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     value: float | None = None
     is_lower_bound: bool = False
     bounds: list[float] = []
-    """See `MeasuredValue.bounds`."""
+    """The lowest and the highest value that the metric may really have had. It is empty if `value` is exact."""
     samples: int = 0
     why: str = ""
     why_without_advice: str = ""
@@ -241,7 +247,10 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     why_without_advice: str = ""
     """For an unknown verdict: the reason alone, without what to change or what was expected."""
     cause: str = ""
-    """What `why` is about: a check, a threshold's metric, or a gap such as "incomplete". Empty for a pass."""
+    """What `why` is about. It is empty for a pass.
+
+    This is the name of a check, the metric of a threshold, or a shortcoming of the run itself, such as "incomplete".
+    """
     reasons: list[str] = []
     """What else keeps the run from passing, such as a fault that had no effect."""
     checks: dict[str, CheckResult] = {}
@@ -266,7 +275,7 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     def is_suspected(self) -> bool:
         """Whether the run is not as expected because of a suspected check or threshold, or a possible livelock.
 
-        A search over many runs may pass with a few unknown ones, but never with one of these.
+        A search over many runs may pass although a few runs are unknown, but never if one of them is suspected.
         """
         has_suspicion = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
         return (has_suspicion or self.cause == SIMULATION_LIMIT) and self.exit_code == ExitCode.UNKNOWN

@@ -1,10 +1,12 @@
 """Which file and options made a result, so that one result does not hide another with the same name.
 
-The name of an experiment chooses its folder, and it need not be unique: two files may both say `name = "store"`, and
-one file may run with several values of `--set`. If only the newest result of a folder counted, a pass would hide the
-failure before it. So each result has an *origin* in origin.json, and only a newer one of the same origin replaces it.
+The name of an experiment chooses its folder, and the name need not be unique: two files may both say `name = "store"`,
+and one file may run with several values of `--set`. If only the newest result of a folder counted, a pass of one file
+would hide a failure of the other. So each result records its file and options, its *origin*, in origin.json. A result
+is replaced only by a newer result of the same origin.
 
-The runs that a search records have no origin. The search has a result of its own, so any newer run replaces them.
+A search, such as `explore`, has a result of its own. The single runs that it records therefore have no origin, and any
+newer run replaces them.
 """
 
 import os
@@ -28,7 +30,10 @@ class Origin(msgspec.Struct, frozen=True):
     """An experiment's file, and the options of the command that change what is tested."""
 
     file: str
-    """In origin.json, relative to the folder that holds the results, so that it survives a move of the checkout.
+    """The path of the experiment's file.
+
+    origin.json stores the path relative to the parent of the results folder, so that it survives a move of the
+    checkout.
 
     A built-in experiment has its name instead, because its path depends on where chaosctl is installed.
     """
@@ -46,7 +51,7 @@ class Origin(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """Such as "store.toml --set system.nodes=5"."""
+        """The origin as reports show it, such as "store.toml --set system.nodes=5"."""
         return printable(" ".join([self.file, *self.options]))
 
     @property
@@ -55,7 +60,7 @@ class Origin(msgspec.Struct, frozen=True):
         return sha256(msgspec.json.encode(self)).hexdigest()[:12]
 
     def as_stored(self, results: Path) -> "Origin":
-        """Return it as origin.json has it: with a relative path, and without secrets."""
+        """Return this origin as origin.json stores it: with a relative path, and without secrets."""
         file = Path(self.file)
         with suppress(ValueError):  # A file outside the project keeps its whole path.
             file = file.relative_to(results.resolve().parent)

@@ -53,7 +53,8 @@ def _find_run(name: str, results: Path) -> Path:
     if name == LATEST_LINK and not Path(name).exists():
         return _newest_run(results)
 
-    # "paxos" is a built-in experiment, and may also be the name of one of the user. The newer run counts.
+    # A name such as "paxos" may be short for a built-in experiment, and may also name one of the user's experiments. We
+    # look in the folders of both, and take the newer run.
     experiments = [results / each.replace("/", "-") for each in (name, resolve_name(name)) if each]
     as_written = [Path(name)]
     in_results = [results / name, *experiments]
@@ -94,7 +95,7 @@ def _follow_latest_link(path: Path, results: Path) -> Path:
     _reject_links_in_results(experiment, results)
     if path.is_symlink():
         safe_join(experiment, str(path.readlink()))  # Rejects a link to anything but a sibling.
-    elif path.is_file():  # Where symlinks fail, it is a file with the name.
+    elif path.is_file():  # On a system without symlinks, `latest` is a file that contains the run's name.
         return safe_join(experiment, path.read_text(encoding="utf-8").strip())
     return path
 

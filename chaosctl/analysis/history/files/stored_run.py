@@ -88,7 +88,7 @@ class StoredRun(msgspec.Struct, frozen=True):
     metrics: RunMetrics | None
     experiment: StoredExperiment = msgspec.field(default_factory=StoredExperiment)
     baseline: BaselineComparison | None = None
-    """None if the run was not compared with a baseline."""
+    """The comparison of this run with a baseline, or None if none was made."""
 
     @property
     def unmet_baseline(self) -> BaselineComparison | None:
@@ -125,9 +125,10 @@ def read_run(folder: Path) -> StoredRun:
 
 
 def require_whole_logs(folder: Path) -> None:
-    """Raise BadInput if the logs of a run are not as it left them. A folder without a run has none.
+    """Raise BadInput if a log was cut or damaged after its run had ended. Do nothing if the folder is not a run.
 
-    Not even a failure would be certain, because a lost row may be the write or the fault that explains it.
+    Such a run must not be judged. Not even a failure would be certain, because a lost row may be the write or the fault
+    that explains what looks wrong.
     """
     metadata = read_json(folder / RUN_FILE)
     if not isinstance(metadata, dict) or "declared" not in metadata:
@@ -140,6 +141,7 @@ def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | Non
     """Read only the verdict and the metrics of a run. Both are None if it did not finish."""
     metrics = _read_optional(safe_join(folder, METRICS_FILE), dict[str, MeasuredMetric])
     verdict = _read_optional(safe_join(folder, VERDICT_FILE), VerdictDocument)
+    # A run that is part of a search has its checks in instance.json, because only the whole search has a verdict.json.
     verdict = verdict or _read_optional(safe_join(folder, INSTANCE_FILE), VerdictDocument)
     return verdict, None if metrics is None else RunMetrics(metrics)
 
@@ -213,7 +215,10 @@ def _validate_runner_events(file: Path, events: Iterable[EventRow]) -> None:
 
 
 def _damaged_logs(folder: Path, metadata: dict[str, Any]) -> list[str]:
-    """Return a sentence for each log that differs from its count in run.json. A killed run has left no counts."""
+    """Return a sentence for each log that is unreadable, or whose number of rows differs from the count in run.json.
+
+    A run that was killed has written no counts, and its logs may rightly be cut off, so nothing is reported for it.
+    """
     written = validate_json(folder / RUN_FILE, metadata.get("rows", {}), dict[str, int])
     if not written and not metadata.get("complete"):
         return []

@@ -46,7 +46,10 @@ from chaosctl.analysis.history.visibility.accesses import (
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 MAX_REPLICATION_LAG_NS = NS_PER_S
-"""The final reads follow the last writes at once, so a replica that is behind by less has not lost them."""
+"""How far a replica may lag behind before a write that it lacks counts as lost.
+
+The final reads follow the last writes at once, so those writes may not have reached every replica yet.
+"""
 
 
 def compare_key_value(recording: Recording) -> Visibility:
@@ -86,8 +89,8 @@ def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]
     """Fill in what each read missed, and find the lost writes."""
     _fill_in_missed(writes, reads)
 
-    # A write has vanished if reads missed it and no later read returned it. One that we cannot prove lost may have been
-    # lost or overwritten, so the count is then not exact.
+    # A write has *vanished* if reads missed it and no later read returned it. If we cannot prove that a vanished write
+    # was lost, it may just as well have been overwritten. The number of lost writes is then only a lower bound.
     vanished = vanished_writes(reads)
     lost = missed_by_final_reads(reads) | rolled_back_writes(recording, vanished, reads)
     late = _still_on_their_way(lost, reads)
@@ -106,7 +109,9 @@ def _still_on_their_way(missed: set[Write], reads: list[Read]) -> set[Write]:
 
 
 def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
-    """Give each read the writes that began after its value was acknowledged, and ended before the read began.
+    """Set `missed` of each read to the writes that had certainly overwritten the value which the read returned.
+
+    Such a write began after the returned value was acknowledged, and was itself acknowledged before the read began.
 
     If a read returns siblings, the one that was acknowledged last counts. The initial value counts as acknowledged
     before the first row. A write without an answer may take effect at any time, so a read of its value misses nothing.
@@ -165,8 +170,10 @@ def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visib
 
     replacements = events_of(recording, Replaced)
     if replacements:
-        # A write survived if a final value is its value or replaced it, directly or not. The others lost a conflict.
-        # Unless a stale read shows that conflict, clients saw an overwrite that a linearizable store allows too.
+        # A write has *survived* if a final read returned its value, or a value that replaced it, directly or through
+        # other values. Every other write was dropped in a conflict. We count a dropped write as lost only if clients
+        # could notice: a stale read returned or missed its value, or a value that replaced it. Without such a read,
+        # clients saw only an overwrite, which a linearizable store allows too.
         survivors = surviving_writes(values_at_end, replacements)
         noticed = surviving_writes(_values_of_stale_reads(reads), replacements) - survivors
         lost = {write for write in checkable_writes if _as_key_value(write) in noticed}
@@ -199,7 +206,9 @@ def _as_key_value(write: Write) -> KeyValue:
 
 
 def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list[Replaced]) -> None:
-    """Give each read the earlier writes from which none of its values descends.
+    """Set `unmerged` of each read to the earlier writes that its replica had not received yet.
+
+    These are the writes that the read did not return, and from which none of the returned values descends.
 
     A value descends from the values that it replaced, and from their ancestors. A value can have thousands of
     ancestors, so sets of writes are bit masks: bit i stands for the i-th acknowledged write of a key.

@@ -88,9 +88,11 @@ def compare_sets(recording: Recording) -> Visibility:
 def compare_list_transactions(recording: Recording) -> Visibility:
     """Compare the lists that transactions read with their appends.
 
-    The workload moves on to new keys, and the old ones get no final read. For those we look at the appends that have
-    *vanished*: reads missed them, and no later read returned them. Such an append is lost if the last read that missed
-    it has an element that was appended after it. It is also lost if a crash removed it from every node.
+    The workload moves on to new keys, and the old keys get no final read. To find their losses, we look at the appends
+    that have *vanished*: reads missed them, and no later read returned them. A vanished append is lost in two cases:
+
+    - The last read that missed the append contains an element that was appended later.
+    - A crash removed the append from every node.
     """
     appends, reads = split_transactions(recording, as_list)
     visibility = _compare_elements(appends, reads)
@@ -151,8 +153,9 @@ def _never_added_again(removals: list[Write], adds: list[Write]) -> list[Write]:
 def _balance_reads(recording: Recording, acknowledged_writes: list[Write]) -> list[Read]:
     """Return the reads of an account's balance, with the entries that they missed.
 
-    The answer to an entry gives its `place`, its line in the statement. A balance gives the place up to which it has
-    counted. So a balance at place 7 misses an entry at place 8 that was acknowledged before it was requested.
+    The answer to an entry gives the entry's `place`, which is its line in the statement. A balance gives the place up
+    to which it has counted. So a balance at place 7 misses the entry at place 8, if that entry was acknowledged before
+    the client asked for the balance.
     """
     places = {write: write.call.result["place"] for write in acknowledged_writes}
     # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.

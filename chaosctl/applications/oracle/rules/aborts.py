@@ -1,8 +1,15 @@
 """Can an aborted transaction explain how a trial differs from a reference run?
 
-Take away the work of the attempts that succeeded, and the rest must be a clean abort. `leftovers.py` grades each row of
-that rest, and this module adds what the client was told. An attempt may abort if its client got an error. After an
-answer of success, the user is asked, unless the scenario has such an abort even without a fault (a planned abort).
+Suppose that an order fails, and the client's retry succeeds. The trial then has two orders where the reference run has
+one. That is correct if the first order is "cancelled", and its stock was put back.
+
+So we take away the work of the attempts that succeeded. The remaining rows are the *leftovers*, which `leftovers.py`
+grades as right, wrong, or *doubtful*, which means that the user must decide. A row with a status such as "cancelled" is
+an *abort record*. An abort is *clean* if all its leftovers are right.
+
+This module adds what the client was told. An attempt may abort if its client got an error. If the client got a success,
+the user is asked, unless a *planned abort* ends in the same way. That is a request of the scenario which aborts even
+without a fault, such as a payment with a declined card.
 """
 
 from collections.abc import Iterator
@@ -30,11 +37,11 @@ class Abort(NamedTuple):
     wrong: Mismatch
     doubtful: Mismatch
     description: str
-    """All that it leaves, for a line of `[expect.accept]`."""
+    """A text that lists what the abort leaves, for a line of `[expect.accept]`."""
     is_evident: bool = False
     """Whether the application has plainly tried to undo something."""
     new_statuses: frozenset[tuple[str, str]] = frozenset()
-    """The status values with which no reference run ends, each after its table. Recovery may still replace them."""
+    """The table and the value of each status with which no reference run ends. Recovery may still replace it."""
 
 
 class Attempt(NamedTuple):
@@ -45,7 +52,10 @@ class Attempt(NamedTuple):
     is_acknowledged: bool
     """Whether it got the same answer as without a fault."""
     is_internal: bool
-    """Whether the work of each sending is done, so that the application must have tried again by itself."""
+    """Whether this is an extra attempt that the application made by itself.
+
+    We assume that if the work of every request that the client sent is done, and rows are still left over.
+    """
 
     @property
     def is_planned_abort(self) -> bool:
@@ -53,6 +63,7 @@ class Attempt(NamedTuple):
 
     @property
     def has_promised_success(self) -> bool:
+        """Whether the client was told that the work is done. The usual answer to a planned abort does not say that."""
         return self.is_acknowledged and not self.is_planned_abort
 
 
@@ -122,7 +133,12 @@ def _new_statuses(leftovers: Leftovers, statuses: Statuses) -> Iterator[tuple[st
 
 
 def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> tuple[list[Change], list[Change]]:
-    """Return the wrong and the doubtful leftovers, given that whatever a planned abort leaves is meant to stay."""
+    """Return the wrong and the doubtful leftovers, given that whatever a planned abort leaves is meant to stay.
+
+    If a planned abort has the same wrong and doubtful rows, the trial's rows are right, and both lists are empty.
+    Usually any planned abort of the route will do. But if the request under test is itself a planned abort, it must
+    match its own reference run when it got its usual answer, or when that answer is no refusal.
+    """
     statuses = attempt.statuses
     wrong, doubtful = leftovers.graded(Grade.WRONG), leftovers.graded(Grade.DOUBTFUL)
     if attempt.is_planned_abort:
@@ -216,7 +232,10 @@ def _lacks_only_work(actual: Change, expected: Change, statuses: Statuses, compa
 def _as_skipped_work(
     missing: list[Change], serial_run: ReferenceRun, statuses: Statuses, comparison: DataComparison
 ) -> Abort | None:
-    """Return an abort if the missing rows are some work and its compensation. Any others among them are doubtful."""
+    """Return an abort if the missing rows are some work and its compensation, or else None.
+
+    Missing rows that this does not explain become the doubtful part of the abort.
+    """
     of_second_request = comparison.subtract(missing, serial_run.first_changes)
     of_first_request = without_rows(missing, of_second_request)
     compensated = _compensated_pairs(of_first_request, of_second_request, statuses)

@@ -1,4 +1,8 @@
-"""What does an invariant return if a trial violates it? A `BrokenInvariant`, with the evidence but no wording yet."""
+"""What does an invariant return if a trial violates it? A `BrokenInvariant`, with the evidence but no wording yet.
+
+Other modules call such a violation an *anomaly*. Most anomalies say how the trial's rows differ from an *ending*, which
+is one correct way for the trial to end, such as "sent once" (`endings.py`).
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -67,14 +71,16 @@ class BrokenInvariant(NamedTuple):
 
     type: AnomalyType
     subjects: Sequence[str] = ()
-    """What is wrong, unless that is the tables of `rows`."""
+    """The names of what is wrong. If this is empty, the tables of `rows` are meant."""
     facts: Mapping[str, object] = {}
+    """The values for further placeholders in the title of the `type`."""
     rows: Mismatch = Mismatch([], [])
+    """The changes that only the trial has, and the changes that only the `ending` has."""
     ending: Ending = Ending.NO_FAULT
     expected: Sequence[Change] = ()
     """All changes of the `ending` with which the rows were compared."""
     other_endings: Sequence[EndingDiff] = ()
-    """The endings that the trial may as well have missed, so that a report must show those differences too."""
+    """How the trial differs from other endings that are just as plausible. A report shows these differences too."""
     column: str = ""
     """The one path of the `rows` that is wrong, if a comparison of them would not show it."""
     name: str = ""

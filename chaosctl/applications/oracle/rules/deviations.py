@@ -2,6 +2,10 @@
 
 An invariant only finds a mismatch of whole rows. This module breaks it down into columns and counts, because their
 `trend` decides whether work was lost or doubled (`harm.py`). `wording/differences.py` gives each of them a sentence.
+
+An *ending* is a list of changes that would be correct (`endings.py`). If it lowers `stock.count` by 1, and the trial
+has lowered it by 2, the deviation is `WrongValues` at the path "count", with the trend "more". Rows are compared within
+their *kind*, which is their store, table and verb, such as the new rows of `orders`.
 """
 
 from collections import Counter
@@ -76,6 +80,7 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
     """Return the deviations, the most important first. `expected` has all changes of the ending that was compared."""
     comparison = analysis.comparison
     surplus, missing, all_expected = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(expected)
+    # The trial's total number of rows means something only if `expected` is one of the trial's own endings.
     is_about_own_work = any(expected is diff.expected for diff in analysis.diffs)
     all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
     tables = analysis.in_write_order(tables_of(mismatch.changes))
@@ -88,6 +93,8 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
         for deviation in _in_one_kind(rows, expected_rows, len(all_actual[kind]), comparison):
             is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
             is_only_other_value = len(rows.surplus) == len(rows.missing) and deviation.trend == "other"
+            # Sort by the store first. Within a store, work that a race has doubled comes first, and a value that is
+            # merely different comes last. Ties follow the order in which the request writes its tables.
             rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
             ranked.append((rank, deviation))
     return [deviation for _rank, deviation in sorted(ranked, key=lambda pair: pair[0])]
@@ -166,7 +173,9 @@ def _fixed_step(change: Change, path: str, comparison: DataComparison) -> float:
         return projected.size
     if path.endswith(LENGTH):
         return change.step_at(path)
-    may_be_step_of_time = type(projected) in (int, float)  # Months or seconds. `isinstance` would admit True too.
+    # The projection of a time that has moved is a plain number of months or seconds. We test the exact type, because
+    # `isinstance` would take True for a number too.
+    may_be_step_of_time = type(projected) in (int, float)
     if may_be_step_of_time and path in change.cells:
         return step_s(*change.cells[path]) or 0
     return 0

@@ -1,5 +1,8 @@
 """What kind of symptom is an anomaly, and is it proven? The verdict on a trial follows from these two answers.
 
+An *anomaly* is a violated invariant (`anomalies.py`). Its kind is a word such as "lost" or "doubled", and it has one of
+three degrees of certainty:
+
     proven          The trial fails.
     in doubt        The evidence is not conclusive, for example because work may still come. The verdict is "unknown".
     a question      The evidence is conclusive, but only the user knows whether the application is meant to do this.
@@ -32,7 +35,7 @@ class Diagnosis(NamedTuple):
     """The tables, stubs and effects that are wrong."""
     deviations: list[Deviation]
     partial_work: Between | None
-    """The two endings between which the changes lie, if a failed attempt has done a part of its work."""
+    """If a failed attempt has done a part of its work: how the trial differs from none of that work, and from all."""
     may_be_late: bool
     """Whether work is missing that could still come."""
     may_need_longer_deadline: bool
@@ -40,11 +43,15 @@ class Diagnosis(NamedTuple):
     doubt: str
     """Why the evidence is not conclusive, or "" if it is."""
     choices: list[list[str]]
-    """The choices of its `Review`, if it is one."""
+    """For a difference to review: the alternative lists of names with which `expect.ignore` would settle it."""
 
     @property
     def is_question(self) -> bool:
-        """Whether the user must decide. Evidence that is in doubt is asked about only if `ignore` would settle it."""
+        """Whether the user must decide.
+
+        A difference to review is always a question, because ignoring the data would settle any doubt too. Other
+        questions are asked only if the evidence is conclusive.
+        """
         return bool(self.choices or (self.anomaly.type.question and not self.doubt))
 
     @property
@@ -53,14 +60,17 @@ class Diagnosis(NamedTuple):
 
 
 def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
+    """Return the kind, the harm and the certainty of an anomaly. Pass `choices` if it is a difference to review."""
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
     if partial_work or anomaly.type is invariants.TOO_LITTLE:
-        # Work that is half done shows both what is missing and what was left, so that its key names both.
+        # If work is half done, show both what is missing and what was left behind, so that the finding's key for
+        # `[expect.accept]` has to name both.
         around = partial_work or [diff for diff in analysis.diffs if diff.ending is Ending.NOTHING]
         anomaly = anomaly._replace(other_endings=[*around, *anomaly.other_endings])
     harm = DataHarm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
-    # A refund in place of the goods and one beside them get two kinds, so that one key does not accept both.
+    # What a failed attempt has left counts as "lost" work, even if it is a row too many. A refund in place of the goods
+    # thus gets another kind than a refund beside the goods, and one key of `[expect.accept]` cannot accept both.
     is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
     kind: SymptomKind = "lost" if is_left_by_failure else anomaly.type.kind
     may_be_late = _may_be_late(anomaly)
@@ -78,7 +88,7 @@ def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequenc
     )
 
 
-# Its kind.
+# The kind of the symptom.
 
 
 def _deviations(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[Deviation]:

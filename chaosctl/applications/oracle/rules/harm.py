@@ -32,7 +32,11 @@ class DataHarm(StrEnum):
 
 
 def harm_of(anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm | None:
-    """Return the harm, or None if the anomaly is not about wrong data of the request itself."""
+    """Return the harm, or None if the anomaly is not about wrong data of the request itself.
+
+    The harm depends on what the client was told. Data that a failed attempt has left means that the request was not
+    atomic. Otherwise the work was acknowledged, and the deviations show whether it is lost, doubled or just wrong.
+    """
     if anomaly.type not in (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE, NO_REFERENCE, SAME_VALUE):
         return None
     if anomaly.type is NOT_UNDONE and reversed_columns(anomaly, analysis):
@@ -85,6 +89,7 @@ def _harm_to_acknowledged_work(
     anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
 ) -> DataHarm:
     """Return LOST if the deviations show too little work, DOUBLED if they show too much, and otherwise WRONG."""
+    # Fencing tokens say nothing about the amount of work, because even a refused attempt draws a token.
     fencing_tokens = {f"{table}.{path}" for table, path in analysis.warm_up.tokens}
     trends = {deviation.trend for deviation in deviations if deviation.column not in fencing_tokens}
     if "more" not in trends:

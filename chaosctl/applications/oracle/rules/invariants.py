@@ -1,5 +1,16 @@
 """What must hold after every trial? Each invariant is a function, which returns a `BrokenInvariant` if it is violated.
 
+A trial sends a request under a fault, or two requests in a race. Its changes to the data are compared with those of the
+reference runs, which sent the same requests undisturbed. These terms come from `endings.py`:
+
+- An *ending* is a list of changes that would be correct. For a payment, one ending is "the total rises by 1". If the
+  client got an error, "nothing changes" is a second ending.
+- `analysis.closest` says how the trial differs from the ending that fits it best. Its *surplus* rows are the changes
+  that only the trial has, and its *missing* rows are the changes that only the ending has. If the total rose by 2,
+  "+2" is surplus and "+1" is missing.
+- An *abort* is an attempt at a request that the application gave up midway. The application must undo that work.
+- A request *has failed* if its answer is unlike its answers in the reference runs, even if the status is 200.
+
 Above each invariant stand the sentences that a report prints for it, so a search for the words of a finding ends at the
 rule that decided it. Most findings come from `changes_match_an_ending`.
 """
@@ -23,9 +34,12 @@ RETRY_STATUSES = ("408", "409", "423", "425", "429")
 
 Invariant = Callable[[TrialAnalysis], BrokenInvariant | None]
 
+InvariantGroup = list[Invariant]
+"""Invariants that would show the same damage in different words, so only the first violation among them is reported."""
 
-def find_anomalies(groups: list[list[Invariant]], analysis: TrialAnalysis) -> Iterator[BrokenInvariant]:
-    """Yield the first violation in each group of invariants, because later ones would show the same damage again."""
+
+def find_anomalies(groups: list[InvariantGroup], analysis: TrialAnalysis) -> Iterator[BrokenInvariant]:
+    """Yield the first violation in each group of invariants."""
     for group in groups:
         for invariant in group:
             if anomaly := invariant(analysis):
@@ -33,22 +47,31 @@ def find_anomalies(groups: list[list[Invariant]], analysis: TrialAnalysis) -> It
                 break
 
 
-def invariants_by_topic(trial: Trial) -> Iterator[list[list[Invariant]]]:
-    """Yield the groups of invariants that apply to a trial. Those that look at the same rows come together."""
-    if trial.in_doubt:  # The data is undecided then, and the transaction's locks may block any request.
-        yield [[no_transaction_in_doubt]]
+def invariants_by_topic(trial: Trial) -> Iterator[list[InvariantGroup]]:
+    """Yield the groups of invariants that apply to a trial, one topic at a time.
+
+    A *topic* is a list of groups that look at the same rows. If only the user can say whether a difference matters,
+    `judge.py` sets the differing data aside, and checks the whole topic again. Most topics have a single group.
+    """
+    if trial.in_doubt:
+        # A two-phase commit is still open. So the data is undecided, and the transaction's locks may block any request.
+        yield [_group(no_transaction_in_doubt)]
     else:
-        yield [[calls_time_out, application_recovers]]
+        yield [_group(calls_time_out, application_recovers)]
         if tests_data(trial):
-            yield [[no_collateral_writes]]
-            yield [_invariants_of_own_work(trial), [no_doubtful_abort], [repeat_is_whole]]
-            yield [[row_counts_within_range]]
-    yield [[later_requests_unaffected]]
-    yield [[scenario_passes]]
+            yield [_group(no_collateral_writes)]
+            yield [_group_for_own_work(trial), _group(no_doubtful_abort), _group(repeat_is_whole)]
+            yield [_group(row_counts_within_range)]
+    yield [_group(later_requests_unaffected)]
+    yield [_group(scenario_passes)]
 
 
-def _invariants_of_own_work(trial: Trial) -> list[Invariant]:
-    invariants: list[Invariant] = [changes_match_an_ending]
+def _group(*invariants: Invariant) -> InvariantGroup:
+    return list(invariants)
+
+
+def _group_for_own_work(trial: Trial) -> InvariantGroup:
+    invariants: InvariantGroup = [changes_match_an_ending]
     if trial.race and len(trial.answers) == 2:
         invariants += [
             generated_values_unique,
@@ -77,9 +100,10 @@ OF_OWN_WORK = (TOO_MUCH, TOO_LITTLE, UNFINISHED, NOT_UNDONE)
 
 
 def changes_match_an_ending(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """Atomicity and serializability: the changes are those of one correct ending (`endings.py`).
+    """Atomicity and serializability: the trial has made exactly the changes of one ending.
 
-    A difference is `wrong` if no rule in `tolerances.py` explains it. After an abort, `Leftovers._grade` decides that.
+    Some differences are harmless, so only the rows in `closest.wrong` count. They are the differences that no rule in
+    `tolerances.py` explains. After an abort, `leftovers.py` decides which of the rows left behind are wrong.
     """
     closest = analysis.closest
     if closest is None:
@@ -88,7 +112,11 @@ def changes_match_an_ending(analysis: TrialAnalysis) -> BrokenInvariant | None:
 
 
 def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> BrokenInvariant:
-    """Return the anomaly that best describes how a trial has missed an ending."""
+    """Return the anomaly that best describes how a trial differs from its closest ending.
+
+    The most specific description comes first: a row is stuck in a status such as "trying", or an abort has left work
+    behind. Otherwise the trial has simply done too much or too little.
+    """
     is_too_much = _is_too_much(closest.wrong, analysis)
     if is_too_much or closest.abort:
         for row in closest.wrong.surplus:
@@ -106,23 +134,36 @@ def _wrong_rows(anomaly_type: AnomalyType, diff: EndingDiff) -> BrokenInvariant:
 
 
 def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
-    """Return whether the trial has more in place of all that it lacks: more rows, or numbers that moved further."""
+    """Return whether the trial has done too much work, as opposed to too little.
+
+    A missing change does not always mean lost work. If a total rose by 2 instead of 1, the change "+1" is missing only
+    because the larger change "+2" took its place. So the trial has done too much if surplus changes outweigh the
+    missing changes of each kind. A *kind* is a table with a verb, such as the new rows of `orders`.
+    """
     surplus_by_kind = by_kind(wrong.surplus)
     for kind, missing in by_kind(wrong.missing).items():
         surplus = surplus_by_kind[kind]
+        table = missing[0].table
         if len(surplus) == len(missing):
-            has_more = _have_moved_further(surplus, missing, analysis.comparison)
-            has_more |= is_among(missing[0].table, _sources_of_effects(wrong.surplus, analysis))
+            has_larger_numbers = _have_moved_further(surplus, missing, analysis.comparison)
+            # A list in Redis is one row, however many entries it gains. An effect that counts them shows the excess.
+            has_extra_entries = is_among(table, _sources_of_effects(wrong.surplus, analysis))
+            is_outweighed = has_larger_numbers or has_extra_entries
+        elif is_among(table, analysis.warm_up.polled):
+            is_outweighed = False  # A table that the application polls may be a queue, whose extra rows are late work.
         else:
-            may_be_waiting_jobs = is_among(missing[0].table, analysis.warm_up.polled)  # Late work, however many.
-            has_more = len(surplus) > len(missing) and not may_be_waiting_jobs
-        if not has_more:
+            is_outweighed = len(surplus) > len(missing)
+        if not is_outweighed:
             return False
     return True
 
 
 def _sources_of_effects(rows: list[Change], analysis: TrialAnalysis) -> list[str]:
-    """Return the tables and keys whose entries these rows of declared effects count, such as a list in Redis."""
+    """Return the tables and keys that are read by the effects among `rows`.
+
+    An *effect* is a query that the user has declared, and that lists what was written. Its results appear as rows of
+    the store "effect", with the name of the effect as their table.
+    """
     names = {row.table for row in rows if row.store == "effect"}
     tables: list[str] = []
     for name, effect in analysis.warm_up.effects.items():
@@ -150,7 +191,10 @@ DOUBTFUL_ABORT = AnomalyType("undone", "{sent}: {gave_up}, and left {leftovers}.
 
 
 def no_doubtful_abort(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """An abort leaves nothing that only the user can judge, which `find_abort` decides."""
+    """An abort leaves no doubtful rows behind.
+
+    A row is *doubtful* if `find_abort` cannot tell whether it compensates for the aborted work, so the user is asked.
+    """
     closest = analysis.closest
     if closest is None or closest.abort is None or not closest.doubtful.changes:
         return None
@@ -166,12 +210,15 @@ REPEATS_PART = AnomalyType("repeats a part", "{sent}: the repeat added no row, b
 
 
 def repeat_is_whole(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """A retry that succeeds and adds none of its rows again, as for a known receipt, updates nothing again either.
+    """A successful retry repeats either all of the request's work or none of it.
 
-    Two requests in a row would have the same flaw, so their reference run cannot show it.
+    For example, a payment adds a receipt and raises a total. A flawed retry sees that the receipt exists and skips it,
+    but raises the total again. The reference run that sends the request twice has the same flaw, so the trial matches
+    that ending. The flaw shows only in a comparison with the request sent once.
     """
     closest = analysis.closest
-    if closest is None or closest.ending is not Ending.TWICE or not closest.is_match or analysis.has_failed[-1]:
+    ends_as_if_sent_twice = closest is not None and closest.ending is Ending.TWICE and closest.is_match
+    if not ends_as_if_sent_twice or analysis.has_failed[-1]:
         return None
     diffs_from_once = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
     for once in diffs_from_once:
@@ -190,15 +237,22 @@ CLAIMS_WORK = AnomalyType(
 
 
 def success_implies_work(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """A request that has changed nothing gets neither another status of success, nor the answer for "done already"."""
+    """If a request has changed nothing, its last answer must not suggest that the work is done.
+
+    A request that has failed is allowed to change nothing. But a client may take two such failures for a success:
+
+    - a status of success that differs from the usual one, such as 200 instead of 201;
+    - after a retry, the answer "done already", which the reference runs got when they sent the request a second time.
+    """
     closest, request = analysis.closest, analysis.request
     has_done_nothing = closest is not None and closest.ending is Ending.NOTHING and not analysis.actual
     if analysis.trial.race or not has_done_nothing:
         return None
     last = analysis.trial.answers[-1]
     answers_to_repeat = [run.answers[1] for run in analysis.reference.runs_of([request.name, request.name], "twice")]
-    # If "done already" has the status of a success, as in GraphQL, it looks like any other error.
-    says_done_already = analysis.trial.is_retried and last.status != request.status and is_like(last, answers_to_repeat)
+    # "Done already" can be recognized only if it has a status of its own. In GraphQL, it looks like any other error.
+    has_own_status = last.status != request.status
+    says_done_already = analysis.trial.is_retried and has_own_status and is_like(last, answers_to_repeat)
     if says_done_already or analysis.ends_with_other_success:
         return BrokenInvariant(CLAIMS_WORK, ["answers"])
     return None
@@ -210,7 +264,7 @@ DENIES_WORK = AnomalyType(
 
 
 def refusal_implies_no_work(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """A request that is refused, unlike in its reference runs, has no effect, because its client will assume so."""
+    """A request that is unexpectedly refused must not take effect, because its client will assume that it did not."""
     trial, closest = analysis.trial, analysis.closest
     if closest is None or not analysis.actual:
         return None
@@ -260,21 +314,29 @@ OTHER_TRAIT = AnomalyType("other trait", "{sent}: among the rows with {trait}, {
 
 
 def traits_match(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """The changes hit the expected rows, and keep the order in arrays and the times in texts (`traits.py`)."""
+    """The changes have the same traits as in the reference runs.
+
+    A *trait* is a detail that the comparison with an ending leaves out: which row was hit, the order in an array, or
+    the times in a text (`traits.py`).
+    """
     if analysis.closest is None:
         return None
-    for description, rows, name in (*lost_traits(analysis), *unexpected_traits(analysis)):
-        return BrokenInvariant(OTHER_TRAIT, facts={"trait": description}, rows=rows, expected=rows.missing, name=name)
-    return None
+    mismatches = [*lost_traits(analysis), *unexpected_traits(analysis)]
+    if not mismatches:
+        return None
+    first = mismatches[0]
+    facts = {"trait": first.description}
+    return BrokenInvariant(OTHER_TRAIT, facts=facts, rows=first.rows, expected=first.rows.missing, name=first.column)
 
 
-# Races.
+# Races. chaosctl holds one request midway (`held`), and sends the `other` request meanwhile. A *serial order* is a
+# reference run that sends the same two requests one after the other.
 
 SAME_VALUE = AnomalyType("race", "{sent}: both got the same value. {difference}")
 
 
 def generated_values_unique(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """A value that is new for each request, such as the number of an invoice, is so in a race too."""
+    """If each request gets a unique value, such as the number of an invoice, the values stay unique in a race."""
     closest = analysis.closest
     if closest is None or closest.ending is not Ending.SERIAL:
         return None
@@ -290,7 +352,7 @@ def generated_values_unique(analysis: TrialAnalysis) -> BrokenInvariant | None:
 
 
 def _is_generated(kind: Kind, path: str, comparison: DataComparison) -> bool:
-    """Return whether a value varies, and no two reference runs have the same."""
+    """Return whether a value varies, and no two reference runs have the same value."""
     values: list[object] = []
     for rows in comparison.rows_by_run(kind):
         values += set(_values_without_times(path, rows))
@@ -381,7 +443,7 @@ SAME_ANSWER = AnomalyType(
 
 
 def answers_unique(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """If no two users get the same answer in the reference runs, neither do those of a race."""
+    """If all users get different answers in the reference runs, the two users of a race get different answers too."""
     if analysis.trial.race != "two-users" or not analysis.runs_held_first:
         return None
     held, other = analysis.trial.answers
@@ -402,7 +464,10 @@ OTHER_ANSWER = AnomalyType(
 
 
 def answers_serializable(analysis: TrialAnalysis) -> BrokenInvariant | None:
-    """Some serial order gives each answer that looks like a success. Any other may be a refusal with status 200."""
+    """Each answer with a status of success is an answer that the request also gets in some serial order.
+
+    An unfamiliar answer may be a refusal in disguise, such as status 200 with an error in the body.
+    """
     if not analysis.knows_both_orders:
         return None
     with_all_work = [diff for diff in analysis.diffs if diff.ending in (Ending.ONCE, Ending.SERIAL)]
@@ -410,8 +475,9 @@ def answers_serializable(analysis: TrialAnalysis) -> BrokenInvariant | None:
     for position, answer in enumerate(analysis.trial.answers):
         if answer.status == "202" and is_work_done:  # "Accepted" promises the work, and no more.
             continue
-        looks_like_success = not (answer.is_error or answer.is_refusal)
-        if looks_like_success and analysis.has_failed[position] and not analysis.has_lost_lock(position):
+        has_success_status = not (answer.is_error or answer.is_refusal)
+        is_unfamiliar = analysis.has_failed[position]
+        if has_success_status and is_unfamiliar and not analysis.has_lost_lock(position):
             return BrokenInvariant(OTHER_ANSWER, ["answers"])
     return None
 

@@ -1,11 +1,14 @@
 """Has a failed attempt left a part of its work behind? The client's retry can hide that in two ways.
 
-    the retry           the trial ends              the result
-    does it all again   between once and twice      a finding, although nothing is lost or doubled (`endings_around`)
-    does the rest       like once                   a remark, since only a client that never retries would suffer
+Suppose that a request writes an order and then a payment, and its first attempt fails between the two.
+
+- The retry does everything again, which leaves two orders and one payment. That lies between two *endings*, or correct
+  ways to end: "sent once" and "sent twice". It is a finding, although nothing is lost or doubled (`endings_around`).
+- The retry adds only the payment, so the trial ends as if the request was sent once. That is only a remark, because
+  only a client that never retries would suffer (`half_done_before_retry`).
 
 For the remark, the runner reads the changes before the retry. It does not wait for late work there, so there is no
-remark if a program may be about to finish or undo the work (`half_done_before_retry`).
+remark if a program may be about to finish or undo the work.
 """
 
 from collections import Counter, defaultdict
@@ -64,7 +67,7 @@ def endings_around(analysis: TrialAnalysis) -> Between | None:
 def is_left_by_failure(rows: Mismatch, analysis: TrialAnalysis) -> bool:
     """Return whether all surplus rows may be the first steps of a failed attempt, such as its session.
 
-    A row with an amount, a call and a mail count as doubled work all the same.
+    Only new rows without an amount qualify. An extra amount, call or mail is doubled work, whichever attempt made it.
     """
     closest = analysis.closest
     if closest is None or rows.missing or not any(analysis.has_failed):
@@ -133,7 +136,11 @@ def _is_undone(analysis: TrialAnalysis) -> bool:
 
 
 def _may_poller_finish(first_attempt: TrialAnalysis, whole: EndingDiff) -> bool:
-    """Return whether a program polls a row that may show it the open work. An old row that looks finished does not."""
+    """Return whether a program polls a table in which it could find the first attempt's unfinished work.
+
+    It could find a new row, or a row that differs from the finished work. An updated row that looks finished counts
+    only if the request has work in the background.
+    """
     rows = [row for row in first_attempt.trial.changes if row.verb == "new" or first_attempt.request.is_async]
     rows += whole.mismatch.surplus
     return any(is_among(row.table, first_attempt.warm_up.polled) for row in rows if not row.is_foreign)

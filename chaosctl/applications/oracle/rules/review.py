@@ -2,11 +2,16 @@
 
 After a retry, a counter is higher and a table has one more row. No rule can tell whether that is a count of attempts
 and an audit log, or a balance and a second payment. So only *declared* data fails: an effect, or what `expect.matters`
-names. The trial is judged again as if `expect.ignore` had all else that differs, and fails if it is wrong even then.
+names. The trial is judged again with all other differences ignored, and fails if it is wrong even then. In this module,
+a *name* is a table or a column as `[expect]` writes it, and an *ending* is one correct way to end (`endings.py`).
 
-Data that does not differ stays in view, because an undeclared status may show that a declared refund is right.
-One difference needs no declaration, because no design explains it: a crashed database has lost committed rows.
-A doubtful abort stays a question whatever is declared, because a correct refund is a row in a table that matters.
+Three details refine that rule:
+
+- Undeclared data is ignored only where it differs, because an undeclared status may show that a declared refund is
+  right.
+- If a crashed database has lost committed rows, the trial fails without a declaration, because no design explains that.
+- An abort whose rows may or may not be a compensation stays a question even in declared data, because a correct refund
+  is also an extra row in a table that matters.
 """
 
 from collections import Counter
@@ -27,9 +32,10 @@ class Review(NamedTuple):
 
     anomaly: BrokenInvariant
     choices: list[list[str]]
-    """Its possible explanations, the narrowest first, each as names for `expect.ignore`.
+    """The possible explanations of the difference, the narrowest first. Each is a list of names for `expect.ignore`.
 
-    Two orders and one payment after a retry have two: an order too many for "once", or a payment too few for "twice".
+    Two orders and one payment after a retry give `[["orders"], ["payments"]]`: there is either an order too many for
+    "sent once", or a payment too few for "sent twice".
     """
 
 
@@ -37,18 +43,20 @@ def find_review(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Review | N
     """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
     if anomaly.type in invariants.OF_OWN_WORK:
         return _review_of_own_work(analysis)
-    if anomaly.type.question or anomaly.type is invariants.WORK_STUCK:  # Their rows only illustrate them.
+    # A question and stuck work do not rest on a difference in data. Their rows are only an illustration.
+    if anomaly.type.question or anomaly.type is invariants.WORK_STUCK:
         return None
     names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis, by_name=anomaly.type.is_weak)
     return Review(anomaly, [names]) if names else None
 
 
 class _Explanation(NamedTuple):
-    """The undeclared names in which a trial differs from one ending, and what is `left` without them."""
+    """One way to explain a trial: it has the ending of `diff`, apart from the undeclared `names`."""
 
     diff: EndingDiff
     names: list[str]
     left: EndingDiff
+    """How the trial still differs from its closest ending once those names are ignored."""
 
     def includes(self, other: "_Explanation") -> bool:
         """Return whether ignoring these names would ignore all of the other's too."""
@@ -63,7 +71,11 @@ class _Explanation(NamedTuple):
 
 
 def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
-    """Return the narrowest explanations of all endings, as a counter of attempts can make a wrong one look closest."""
+    """Return the review of a difference in the request's own data, or None if there is no undeclared part.
+
+    We try to explain the trial by each ending, and keep the explanations that ignore least. The closest ending alone
+    would not do, because a counter of attempts can make the wrong ending look closest.
+    """
     explanations = [_explain(diff, analysis) for diff in analysis.diffs]
     narrowest: list[_Explanation] = []
     for each in sorted(explanations, key=_Explanation.width):
@@ -98,9 +110,10 @@ def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
 
 
 def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
-    """Return columns before tables, and first those of rows that are done.
+    """Return the undeclared names to ignore next, or an empty list if none differs.
 
-    Once those columns are ignored, a row too many may turn out to be the record of a clean abort.
+    We ignore as little as possible: first the columns of rows that are done, then other columns, and only then whole
+    tables. Once the columns are ignored, an extra row may turn out to be the record of a clean abort.
     """
     done = rows.without(row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
     for part in (done, rows):
@@ -111,7 +124,11 @@ def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
 
 
 def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *, by_name: bool = False) -> list[str]:
-    """Return the names that could be ignored. A whole row is declared if one of its cells is."""
+    """Return the names that are neither declared nor ignored already.
+
+    A table counts as declared if one of its differing rows has a declared cell. With `by_name`, `matters = ["*"]`
+    declares nothing.
+    """
     matters = partial(analysis.reference.matters, by_name=by_name)
     declared = _lost_in_crash(rows, analysis)
     for row in rows.changes:
@@ -131,6 +148,7 @@ def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
         if message.is_sql and message.callee == fault.failed_service:
             stored.update(message.writes)
 
+    # A loss shows in two ways: rows of earlier requests are gone, or the request's own rows are missing.
     gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
     lost = gone - tables_among(gone, analysis.warm_up.polled)  # A timer may purge a table that it polls.
     has_succeeded_at_once = analysis.has_failed == [False]

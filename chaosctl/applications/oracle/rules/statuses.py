@@ -39,7 +39,10 @@ class Statuses:
         self._trial = trial
         staged = self._staged_requests(route_of(request))
         self.are_known = request in staged
-        """Whether the request has a run with stages. Without one, an unfinished status would pass for an abort."""
+        """Whether the statuses can be inferred, which takes a reference run with stages.
+
+        Without such a run, an unfinished status would be mistaken for an abort.
+        """
         self._final_values = {name: self._constant_final_values(name) for name in (request, *staged)}
         self._replaced_in_runs = _replaced_values(chain.from_iterable(map(self.rows_of, staged)))
         self._trials = [each for each in (*reference.trials, trial) if not each.race and each.requests[0] in staged]
@@ -65,7 +68,12 @@ class Statuses:
         return [path for path in paths if self.is_status_column(row, path)]
 
     def is_done(self, row: Change) -> bool:
-        """Return whether each status of a row says done, or without a status, whether all later writes have come."""
+        """Return whether a row has reached its usual end.
+
+        If the row has status columns, each must say done. Otherwise we look at the columns that a reference run writes
+        in several steps, such as a `paid_at` that is NULL at first. There must be such a column, and none may still
+        have an intermediate value.
+        """
         if paths := self.usual_status_paths(row):
             return set(paths) <= set(self.done_paths(row))
         replaced_paths = [path for table, path in self._replaced_in_runs if table == row.table]
@@ -77,7 +85,8 @@ class Statuses:
         paths = []
         for path, value in values_in(row):
             column = row.table, path
-            is_amount = row.verb != "new" and row.step_at(path)  # A balance passes through any value.
+            # A number that has moved in an old row is no status, because a balance may pass through any value.
+            is_amount = row.verb != "new" and row.step_at(path)
             if value in self._unfinished_values[column] and self.done_values[column] and not is_amount:
                 paths.append(path)
         return paths
@@ -107,11 +116,14 @@ class Statuses:
         return bool(replaced - {None}) or any(row.passed.get(path, ()))
 
     def usually_passed(self, row: Change, path: str) -> set[Cell]:
-        """Return the values that a column passes through without a fault. NULL is one if it is filled in later."""
+        """Return the values that a column passes through without a fault, including None if it is filled in later."""
         return self._replaced_in_runs.get((row.table, path), set())
 
     def usual_status_paths(self, row: Change) -> list[str]:
-        """Return the status columns with a text that is replaced even without a fault, unlike the name of a worker."""
+        """Return the status columns of a row in which a text is replaced even without a fault.
+
+        That leaves out a column whose text only trials replace, such as the name of a worker.
+        """
         paths = [path for path in row.cells if self.done_values[row.table, path]]
         return [path for path in paths if _has_text(self.usually_passed(row, path))]
 
@@ -137,7 +149,8 @@ class Statuses:
             return False
         if row.verb == "new":
             return self.is_status_column(row, path)
-        # Trials replace any balance. So in an old row, a reference run must have moved the number in steps.
+        # In an old row, the number may be a balance, which a trial can change several times just like a status. So it
+        # counts as a status only if it has passed through another value in a reference run too.
         return column in self._replaced_in_runs
 
     # Inferring the values for done.
@@ -183,7 +196,8 @@ class Statuses:
         if self.is_refused(request):
             return not self.is_refused(successful)
         if any(moves_amount(row) for row in self.rows_of(request)):
-            return False  # It is another kind of success.
+            # An abort leaves balances as they were, so this request is another kind of success.
+            return False
         for column, replaced in self._replaced_in_runs.items():
             done = self._final_values[successful][column]
             other_values = self._final_values[request][column] - done

@@ -1,7 +1,10 @@
-"""Which differences from a reference run does the recording show to be harmless? An empty cache is one.
+"""Which differences from a reference run does the recording show to be harmless? An empty cache is an example.
 
-Each rule is one method, which yields the changes that it explains. A rule stays only while it decides a recorded trial
-of a running program (tests/applications/oracle/test_special_cases.py). The user decides on all other differences.
+Each rule is one method, which yields the changes that it explains. A change is *surplus* if only the trial has it, and
+*missing* if only the reference run has it. A row with a wrong value is both, so a rule yields both of its versions.
+
+We keep a rule only as long as some recorded trial of a real program needs it
+(tests/applications/oracle/test_special_cases.py). The user decides on all other differences.
 """
 
 from collections.abc import Callable, Iterator
@@ -26,7 +29,7 @@ Rule = Callable[[Mismatch], Iterator[Change]]
 
 @dataclass
 class Tolerances:
-    """The rules, for one trial and the `expected` changes of one ending."""
+    """The rules, applied to one trial and to the `expected` changes of one correct way to end."""
 
     trial: Trial
     expected: list[Change]
@@ -36,6 +39,7 @@ class Tolerances:
 
     def without_tolerated(self, mismatch: Mismatch) -> tuple[Mismatch, list[str]]:
         """Return the differences that are not tolerated, and the report's remarks on those that are."""
+        # In a remark, `{}` stands for the tables. A rule with an empty remark is not mentioned in the report.
         remark_by_rule: dict[Rule, str] = {
             self._short_lived_keys: "",
             self._empty_caches: "",
@@ -57,7 +61,8 @@ class Tolerances:
     def _short_lived_keys(self, mismatch: Mismatch) -> Iterator[Change]:
         """Yield the keys that expire so soon that they may be gone by the end of a trial.
 
-        Two cases still count: a key that has lost its expiry, and a counter, such as a rate limit, that a race breaks.
+        Two differences are not tolerated even in such a key: the key has lost its expiry, or it is a counter, such as a
+        rate limit, and has a wrong value after a race.
         """
         wrong_keys = tables_of(change for change in mismatch.surplus if not change.expires)
         if self.trial.race:
@@ -86,7 +91,10 @@ class Tolerances:
                 yield change
 
     def _allowed_duplicates(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the repeats of each effect with `times = "at-least-once"`, and as many rows that its query reads."""
+        """Yield the repeats of each effect with `times = "at-least-once"`.
+
+        A repeat also shows in the tables from which the effect is read. So each repeat excuses one duplicate row there.
+        """
         for name, effect in self.warm_up.effects.items():
             if not effect.may_repeat:
                 continue
@@ -114,7 +122,11 @@ class Tolerances:
         return bool(tables)
 
     def _skipped_tokens(self, mismatch: Mismatch) -> Iterator[Change]:
-        """Yield the rows that differ only in a fencing token or a copy of it, since a failed attempt draws one too."""
+        """Yield the rows that differ only in a fencing token, or in a copy of that token.
+
+        A fencing token is a counter that rises whenever a lock is taken. A failed attempt takes the lock too, so the
+        token may rise further than in the reference run.
+        """
         tokens = self.warm_up.tokens
         if not tokens:
             return
@@ -132,7 +144,8 @@ class Tolerances:
         for actual, expected, paths in self._pairs(mismatch):
             if paths and all(is_explained(actual, expected, path) for path in paths):
                 yield from (actual, expected)
-        for row in _extra_rows(mismatch):  # No attempt has got further than its token.
+        # An extra row that changes only tokens comes from an attempt which took the lock, and got no further.
+        for row in _extra_rows(mismatch):
             columns = {(row.table, path) for path in row.cells if path != "expires"}
             if columns and columns <= tokens:
                 yield row
@@ -143,6 +156,7 @@ class Tolerances:
         SMTP has no idempotency key, so a program that does not know whether a mail has arrived must send it again.
         """
         trial = self.trial
+        # If a failover has only held the sender's message back, no answer was lost, so a second mail is not excused.
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
         if trial.has_broken_something and not is_only_held:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
@@ -158,7 +172,7 @@ class Tolerances:
         return [change for change in new_rows if self.comparison.signature(change) in signatures]
 
     def _pairs(self, mismatch: Mismatch) -> Iterator[tuple[Change, Change, list[str]]]:
-        """Yield surplus changes, each with a missing one that is probably the same row, and where they differ."""
+        """Yield a surplus change, the missing change that is probably the same row, and the paths where they differ."""
         missing = by_kind(reversed(mismatch.missing))
         for actual in mismatch.surplus:
             if alike := missing[kind_of(actual)]:

@@ -33,9 +33,14 @@ class TraitMismatch(NamedTuple):
 
 
 def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
-    """Yield each trait that a change has in all reference runs, and not in the trial."""
+    """Yield each trait that a change has in all reference runs, and not in the trial.
+
+    Changes are matched by their *signature*, which is their table, their verb and their compared cells.
+    """
     runs = analysis.reference.runs_of([analysis.request.name])
-    if len(runs) < 2 or analysis.trial.race == "together":  # In that race, the other request changes the old values.
+    # It takes two runs to see which traits are constant. In a race of two different requests, traits cannot be
+    # compared, because the other request changes the old values.
+    if len(runs) < 2 or analysis.trial.race == "together":
         return
     comparison = analysis.comparison
     actual = analysis.scope.own_with_traits(analysis.trial.changes)
@@ -49,10 +54,12 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
 
     for row in expected:
         signature = comparison.signature(row)
-        # Other invariants judge a change that is missing altogether. But they do not see one that has only traits.
+        # Skip a change that is missing altogether, because other invariants report it. They cannot see a change that
+        # has only traits, so we do report such a change if the request succeeded at once.
         if signature in missing_changes and not (row.has_only_traits and has_succeeded_at_once):
             continue
-        # All requests share a row with a constant key, so an earlier trial may have changed its old values.
+        # A row with the same primary key in all runs is shared by all requests. Its old values are not compared,
+        # because an earlier trial may have changed them.
         is_shared = (signature, Trait.KEY, row.traits.get(Trait.KEY)) in constant
         for name, value in row.traits.items():
             if is_shared and name.startswith(Trait.OLD):
@@ -82,7 +89,10 @@ def _column_of(row: Change, trait: str) -> str:
 
 
 def _is_unexpected(row: Change, name: str, reference: ReferenceBehavior) -> bool:
-    """Return whether requests write this trait, each always with the same values, and none with that of the row."""
+    """Return whether the row's trait `name` has a value that no request writes without a fault.
+
+    We can tell that only if some request writes this trait, and its values never vary between reference runs.
+    """
     known_values: set[str] = set()
     for request in reference.warm_up.requests:
         values_by_run = [_trait_values(run.changes, row.table, name) for run in reference.runs_of([request.name])]

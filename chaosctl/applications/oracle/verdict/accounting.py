@@ -1,14 +1,19 @@
 """Could a bug hide in something that was not compared? To tell, each write in the traffic is set against the changes.
 
-    a committed write to                    is
-    a table or key that is read             compared. If it changes nothing or is undone, each trial must end so too.
-    one whose changes a rule leaves out     listed under "Not compared", with that rule's reason
-    no table or key, such as a publish      listed there too
-    anything else                           a *gap*, which prevents a pass
+Something that should have been compared and was not is a *gap*, which prevents a pass. A committed write falls into one
+of four cases:
 
-The other way round, a change without a commit in the traffic is a gap, because no fault has aimed at it.
-So is a request that changes data only in the first run of its scenario: its trials find the work already done.
-A key that may be a queue is a gap if the worker has no other result, because the key itself may be that result.
+- It goes to a table or key that we read, and so is compared. If the write leaves no change without a fault, it must
+  leave no change in a trial either.
+- A rule leaves its changes out, as for a heartbeat. The report lists it under "Not compared", with the rule's reason.
+- It names no table or key, as when a message is published. The report lists it under "Not compared" too.
+- Any other write is a gap.
+
+The changes can show gaps too:
+
+- A change has no commit in the traffic, so no fault could aim at it.
+- A request changes data only in the first run of its scenario, so its trials find the work already done.
+- A Redis key is left out because it may be a queue, but the worker has no other result. The key may be that result.
 """
 
 from collections import defaultdict
@@ -45,7 +50,7 @@ class WriteCoverage:
     def __init__(self, ignore: Sequence[str]) -> None:
         self.gaps: list[str] = []
         self.notes: list[str] = []
-        """What got no fault of its own."""
+        """Sentences about the requests and writes at which no fault was aimed. They do not prevent a pass."""
         self._ignore = set(ignore)
         self._not_compared: defaultdict[str, set[str]] = defaultdict(set)
 
@@ -78,6 +83,11 @@ class WriteCoverage:
             self.gaps += unreliable_effects(reference, request)
 
     def _add_requests_without_changes(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
+        """List the requests that change nothing that is compared.
+
+        That is a gap if such a request did change a table in the scenario's first run, or if no request changes
+        anything.
+        """
         without_changes = [request for request in requests if not _compared_changes(reference, request)]
         still_changing = tables_of(reference.warm_up.idle_changes)
         for run in reference.runs:
@@ -253,10 +263,12 @@ def _has_visible_job_result(reference: ReferenceBehavior, request: KnownRequest)
     if any(change.store == "effect" for change in changes):
         return True
     if not warm_up.has_worker:
-        return bool(changes)  # The worker is a thread of another program.
+        return bool(changes)  # The worker is a thread of another program, so any change may be its result.
     work = [each for each in _committed_calls(request) if warm_up.role_of(each.source) == "worker"]
     written = {name for each in work for name in each.writes}
-    is_indirect = any(each.is_sql or warm_up.role_of(each.dest) != "server" for each in work)  # A trigger, or a call.
+    # A worker may change data that its messages do not name, through a trigger in SQL or a call to another service. Any
+    # change may then be its result.
+    is_indirect = any(each.is_sql or warm_up.role_of(each.dest) != "server" for each in work)
     return any(is_indirect or is_among(change.table, written) for change in changes)
 
 

@@ -3,9 +3,9 @@
 A trial that went wrong is a *suspect*, and suspects are grouped by their likely cause. In doubt they stay apart,
 because a second finding costs only a repetition, whereas nobody sees a bug that hides in the finding of another.
 
-A cause has a name, and after a colon the tables, stubs or effects that are wrong. A key of `[expect.accept]` is
-narrower: it covers one kind of symptom for one request in the columns that it names, or one link on which a program is
-stuck.
+A cause has a name, and after a colon its *subjects*: the tables, stubs or effects that are wrong. Each suspect also has
+a *key*, with which the user can accept it in `[expect.accept]`. A key is narrower than a cause: it covers one kind of
+symptom for one request in the columns that it names, or one link on which a program is stuck.
 
     cause                                      key
     POST /pay, race: revenue                   POST /pay, race: revenue.total
@@ -40,7 +40,10 @@ _SHARED_CAUSES: dict[SymptomKind, str] = {
     "touches others": "touches others",
     "varies more": "varies more",
 }
-"""These often come from code that requests share, such as a feed or a log. So their cause names no request."""
+"""The name of the cause for each kind of symptom that often comes from shared code, such as a feed or a log.
+
+These causes name no request, so that the trials of several requests can form one finding.
+"""
 
 
 class Cause(msgspec.Struct, frozen=True):
@@ -51,7 +54,10 @@ class Cause(msgspec.Struct, frozen=True):
     places: frozenset[tuple[str, bool]] = frozenset()
     """The columns or kinds of rows that are wrong, each with whether there is too little of it."""
     worker: str = ""
-    """The program in the background that has lost the work. Another bug may lose it on its way there."""
+    """The worker at which the fault made work get lost, or "".
+
+    This keeps a bug in the worker apart from a bug that loses the same work on its way to the worker.
+    """
 
     def __str__(self) -> str:
         return f"{self.name}: {', '.join(sorted(self.subjects))}" if self.subjects else self.name
@@ -78,15 +84,17 @@ class Suspect(msgspec.Struct, frozen=True, kw_only=True):
     """What a line of `[expect.accept]` must name."""
     remedy: str = ""
     is_cut_short: bool = False
+    """Whether the trial waited only briefly, because an earlier trial had waited for the same thing in vain."""
     run: int = 0
     position: int = 0
-    """Which run of the search has it, and its place among the trials there."""
+    """The position of the trial in its run. `run` is the number of that run in the search."""
 
 
 def open_suspects(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]) -> list[Suspect]:
-    """Return the trial with its first symptom that is not accepted, so that an accepted one hides no other.
+    """Return a suspect for the trial's first symptom that is not accepted, so that accepted symptoms hide nothing.
 
-    After a difference to review, the next symptom counts too, or it would be a surprise after the first answer.
+    If that symptom is a difference to review, the next symptom gets a suspect too. Otherwise it would surprise the user
+    after they have settled the review.
     """
     suspects = []
     for symptom in judgement.symptoms:
@@ -99,7 +107,11 @@ def open_suspects(judgement: Judgement, warm_up: WarmUp, accept: Collection[str]
 
 
 def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
-    """Return a trial that went wrong, with the cause, the key and the remedy for one of its symptoms."""
+    """Return a trial that went wrong, with the cause, the key and the remedy for one of its symptoms.
+
+    Normally, the cause and the key both name the request and the kind of the symptom. A loss in the crash of a server
+    is blamed on that server instead, and the key of an abort lists what the abort has left.
+    """
     target = trial.fault.failed_service
     request = " and ".join(sorted({route_of(name) for name in trial.requests}))
     subjects = frozenset(symptom.subjects)
@@ -146,7 +158,8 @@ def _special_cause(request: str, trial: Trial, symptom: Symptom, warm_up: WarmUp
     if symptom.kind == "scenario fails":
         trigger = "race" if trial.race else f"fault{_link_text(trial, warm_up)}"
         return Cause(f"{request}, scenario fails after a {trigger}")
-    # A user who accepts the risk of a long stall still needs a lock that works without one.
+    # A race that needs a long stall gets a cause of its own. A user may accept that risk, and must still learn of a
+    # race that happens without a stall.
     if symptom.kind == "race" and trial.hold.expired_lock:
         return Cause(f"{request}, expired lock", frozenset(symptom.subjects))
     if symptom.kind in ("doubled", "race") and trial.has_stalled_leader:
@@ -220,7 +233,7 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
 
 
 def join_aborts(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]]:
-    """Return the groups with one question for all doubtful aborts, which has a line to accept for each of them."""
+    """Return the groups with all questions about aborts merged into one group. Each abort keeps its own key."""
     joined: defaultdict[Cause, list[Suspect]] = defaultdict(list)
     for cause, group in groups.items():
         for suspect in group:
@@ -230,19 +243,28 @@ def join_aborts(groups: dict[Cause, list[Suspect]]) -> dict[Cause, list[Suspect]
 
 
 class ReviewGroup(NamedTuple):
-    """The trials that one answer settles, whatever their requests. The first shows all names of that answer."""
+    """The trials, of any requests, whose differences the user can settle with one answer."""
 
     ignore: list[str]
+    """The tables and columns to add to `expect.ignore` if the difference is harmless. The first suspect has them all.
+    """
     matters: list[str]
-    """The same names, and those of the other explanations of the first trial, because it fails only if all matter."""
+    """The names to add to `expect.matters` otherwise.
+
+    They cover all choices of the first suspect, because its trial fails only if no choice can be ignored.
+    """
     suspects: list[Suspect]
 
 
 def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
-    """Return the differences to review, so that each name is asked about once.
+    """Group the differences to review, so that the user is asked only once about each table or column.
 
-    The plainest trials come first. A counter that differs in all trials then gets a group of its own, and a balance
-    that differs beside it in a few of them gets another, so that nobody ignores both with one line.
+    Each suspect has *choices*: alternative lists of names, any of which would explain its difference if it were ignored
+    (`rules/review.py`). Each round asks about one choice of one suspect, and groups the suspects that this settles.
+
+    We begin with the *plainest* suspect, which has the fewest choices and names. A counter that differs in all trials
+    then gets a group of its own, and a balance that differs beside it in a few trials gets another group, so that
+    nobody ignores both with one line.
     """
     left = sorted((each for each in suspects if each.symptom.choices), key=_rank_in_group)
     groups: list[ReviewGroup] = []
@@ -273,7 +295,8 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
 def _open_choices(suspect: Suspect, asked: list[str]) -> list[list[str]]:
     """Return the choices of a suspect without the names that were already asked about, the likeliest first.
 
-    What differs together with a known counter is a likelier explanation than a balance that differs only here.
+    A choice is likelier if some of its names were already asked about. For example, a column that differs together with
+    a known counter is a likelier explanation than a balance that differs only in this trial.
     """
     partly_asked = []
     unasked = []
@@ -296,7 +319,7 @@ def _commonest_choice(choices: list[list[str]], suspects: list[Suspect]) -> list
 
 
 def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:
-    """Return the groups after each has joined one with wider damage, if both are probably the same bug."""
+    """Return the suspects in groups, where a cause joins a cause with wider damage if both are probably one bug."""
     # The widest damage comes first, so that the order of the trials makes no difference.
     widest_first = sorted(by_cause, key=lambda cause: (-len(cause.subjects), _worst_rank(by_cause[cause])))
     groups: list[list[Suspect]] = []

@@ -1,11 +1,16 @@
-"""Which suspects of a search become findings? The search has repeated one of each cause on new servers.
+"""Which suspects of a search become findings?
 
-a suspect that is    becomes
-accepted             only a count, because `[expect.accept]` has its key
-confirmed            a *finding* with a regression test, because it went wrong again
-unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
-a question           a finding whose verdict is "unknown" until the user answers.
-to review            the same. It is repeated too, so that the answer `expect.matters` finds it confirmed.
+A *suspect* is a trial that went wrong. For each cause (`causes.py`), the search has run one suspect again on new
+servers, which is its *repetition*.
+
+    a suspect that is    becomes
+    accepted             only a count, because `[expect.accept]` has its key
+    confirmed            a *finding* with a regression test, because it went wrong again
+    unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
+    a question           a finding whose verdict is "unknown" until the user answers
+
+A difference to review, whose symptom has `choices`, is a question too. It still gets a repetition, so that it is
+already confirmed if the user answers that the data matters.
 """
 
 from collections import Counter
@@ -37,7 +42,7 @@ IGNORE_FIRST = (
 )
 
 _Repeated = Mapping[str, Suspect | None]
-"""The repetitions by the name of their trial: None if it ended well."""
+"""The result of each repetition, by the name of its trial: a suspect if it went wrong again, and otherwise None."""
 
 
 def findings_of(
@@ -53,7 +58,8 @@ def findings_of(
         elif not suspect.key.accepted_as(expect.accept):
             to_review_again.append(suspect)
 
-    # A difference to review is not corrected by its repetition. That may show other names, and the user must see all.
+    # A repetition normally replaces its original. For a difference to review we keep both, because they may differ in
+    # other tables or columns, and the user must see all of those.
     to_review = [each for each in in_plan if each.symptom.choices]
     others = [each for each in in_plan if not each.symptom.choices]
     suspects = [*_after_repetitions(others, repeated), *to_review_again, *to_review]
@@ -104,7 +110,7 @@ def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
 
 
 def _counted(search: Search, judged: Sequence[JudgedInstance]) -> Iterator[tuple[int, int, Judgement]]:
-    """Yield each trial that counts, after the number of its run and its position there."""
+    """Yield the number of the run, the position in that run and the judgement of each trial that counts."""
     for number, (run, instance) in enumerate(zip(search.runs, judged, strict=True)):
         for position, judgement in enumerate(instance.judgements):
             is_missed_repetition = run.repeats and judgement.trial.not_injected_reason
@@ -120,7 +126,10 @@ def _repeated_trials(search: Search, judged: Sequence[JudgedInstance]) -> list[s
 def _suspects(
     search: Search, judged: Sequence[JudgedInstance], accept: Collection[str]
 ) -> tuple[list[Suspect], list[Suspect]]:
-    """Return the suspects of the plan, and those of the repetitions. A trial with only accepted symptoms is one too."""
+    """Return the suspects among the trials of the plan, and the suspects among the repetitions.
+
+    A trial whose symptoms are all accepted is included, so that the caller can count it for its key.
+    """
     in_plan: list[Suspect] = []
     in_repetitions: list[Suspect] = []
     for number, position, judgement in _counted(search, judged):
@@ -136,7 +145,10 @@ def _suspects(
 
 
 def _after_repetitions(suspects: list[Suspect], repeated: _Repeated) -> Iterator[Suspect]:
-    """Yield the suspects as their repetitions correct them. A repetition gets the whole wait, so it knows best."""
+    """Yield the suspects, with repetitions that went wrong in place of their originals.
+
+    A repetition is more reliable, because its wait for late work is never cut short.
+    """
     names = {suspect.name for suspect in suspects}
     wrong_again = {name: suspect for name, suspect in repeated.items() if suspect}
     only_in_repetition = [suspect for name, suspect in wrong_again.items() if name not in names]
@@ -188,7 +200,10 @@ def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Se
 
 
 def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Finding:
-    """Return a difference to review. Its `ignore` and `matters` replace the file's, so they include those."""
+    """Return the finding for a difference to review.
+
+    Its `ignore` and `matters` include the names that the file already has, because they replace the file's lists.
+    """
     first = group.suspects[0]
     shown = replace(first, symptom=first.symptom.about(group.ignore))
     shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)
@@ -205,7 +220,8 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
     """Return whether a symptom needs no repetition: a program that only a restart repairs has a bug."""
-    if search.shared_file and search.workers > 1:  # Another instance may have blocked it.
+    # If instances share a file, another instance may have blocked the program, so being stuck proves nothing.
+    if search.shared_file and search.workers > 1:
         return False
     return symptom.kind == "stuck"
 

@@ -34,11 +34,11 @@ MAX_NAMES = 3
 
 _NOUNS = {"table": "row", "redis": "key", "effect": "ID", "call": "call", "mail": "mail"}
 _VERBS = {"new": ("gained", "gains"), "changed": ("changed in", "changes in"), "gone": ("lost", "loses")}
-"""In the past tense for the trial, and in the present tense for the reference run."""
+"""The words for each verb of a change: in the past tense for the trial, and in the present for the reference run."""
 
 
 class DifferenceLine(msgspec.Struct, frozen=True):
-    """One line of that table."""
+    """One line of the table of differences."""
 
     table: str
     name: str
@@ -46,16 +46,16 @@ class DifferenceLine(msgspec.Struct, frozen=True):
     actual: str
     expected: str
     sentence: str
-    """With `{}` for the ending that was compared, such as "Without a fault"."""
+    """The line as a sentence, with `{}` for the *ending* with which the trial was compared: "Without a fault"."""
     trend: Trend
 
     def staying(self) -> "DifferenceLine":
-        """Return this line for a status that should have been replaced by a later one."""
+        """Return this line with the wording "stays ...", for a status that should have been replaced."""
         sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
         return msgspec.structs.replace(self, sentence=sentence)
 
     def against(self, ending: str) -> "DifferenceLine":
-        """Return this line for a table whose heading names another ending."""
+        """Return this line with its own ending written into it, for a table whose heading names a different ending."""
         sentence = _escaped(self.sentence.format(ending))
         return msgspec.structs.replace(self, expected=f"{self.expected} ({ending.lower()})", sentence=sentence)
 
@@ -195,7 +195,11 @@ def _count_text(count: int, unmatched_count: int, cells: str) -> str:
 
 
 def _contrasted(actual: list[str], expected: list[str]) -> tuple[str, str]:
-    """Return a short text for each list. What only that list has comes first, and the first of it is never cut off."""
+    """Return a short text for the actual items, and another for the expected items.
+
+    Shortening must not hide the difference. So each text begins with the items that the other list lacks, and has room
+    for the first such item.
+    """
 
     def text(items: list[str], others: list[str]) -> str:
         own = Counter(items) - Counter(others)
@@ -233,7 +237,7 @@ def _steps_text(steps: list[Delta], up: str, down: str) -> str:
 
 
 def names_text(names: Sequence[str]) -> str:
-    """Return the first of these tables, and count the rest."""
+    """Return the names with commas between them. A long list is shortened to "a, b, c and 2 more"."""
     if len(names) <= MAX_NAMES + 1:
         return ", ".join(names)
     return f"{', '.join(names[:MAX_NAMES])} and {len(names) - MAX_NAMES} more"

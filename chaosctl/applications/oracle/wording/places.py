@@ -1,5 +1,10 @@
 """Where should the user look for the bug? At the deciding statements, the commits that lasted, and the stack traces.
 
+A trial may have hundreds of messages, each of which is a `Hop` here. A finding shows only a few, with notes such as
+"commit 1 of 3, fault at its answer, lasted". A commit has *lasted* if the database has carried it out, whether or not
+its answer arrived. A statement is *deciding* if it commits a write to the wrong data, or is the last commit before the
+fault. It is a *clue* if it writes that data, or is the first of its kind to read that data.
+
 chaosctl never guesses a line of code. Each stack trace was logged by the program, either in a trial of the finding or
 after a reset at the very same message.
 """
@@ -39,7 +44,7 @@ MAX_TRACES = 3
 
 
 class _Relevance(IntEnum):
-    """Why a message is worth showing. The lowest is kept first."""
+    """Why a message is worth showing. If there are too many messages, those with the lowest values are kept."""
 
     AT_FAULT = 0
     DECIDING = 1
@@ -48,11 +53,14 @@ class _Relevance(IntEnum):
 
 
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
-    """Return the finding with where to look. `recording` has its trial, and `recordings` are all of the search."""
+    """Return the finding with its statements, commits and stack traces filled in.
+
+    `recording` is the run that has the finding's trial, and `recordings` are all runs of the search.
+    """
     trial = events_of(recording, TrialEnded)[finding.trial].trial
     hops = [step for step in trial_flow(recording, finding.trial, finding.subjects).steps if isinstance(step, Hop)]
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
-    is_log_complete = len(hops) == len(set(trial.observation.messages))  # That of a killed run may end early.
+    is_log_complete = len(hops) == len(set(trial.observation.messages))  # The log of a killed run may end early.
     expected = _expected_messages(trial, recording) if calls and is_log_complete else []
     if expected and trial.fault.is_crash:
         calls = _without_startup(calls, expected)
@@ -132,7 +140,8 @@ def _relevance(hop: Hop) -> _Relevance | None:
 def _racing_reads(calls: list[Hop], hit: int) -> Iterator[int]:
     """Yield for each request of a race the position of the read on which its write probably relies.
 
-    For the held request, that is its last read of the held table, or else of any. The other request repeats that read.
+    `hit` is the position of the held write. For the held request, we take its last read of the table that it writes, or
+    else its last read of any table. For the other request, we look for the same read after the held write.
     """
     earlier_reads = [position for position in range(hit) if calls[position].is_read]
     if not earlier_reads:
@@ -188,7 +197,10 @@ def _matches(hop: Hop, expected: UsualMessage) -> bool:
 
 
 class _Commits:
-    """Gives the commits of SQL in the first attempt the numbers that they have without a fault."""
+    """Tells what became of the SQL commits of a trial's first attempt.
+
+    Each commit gets the number that it has without a fault, so that a report can say "commit 2 of 3".
+    """
 
     def __init__(self, calls: list[Hop], expected: list[UsualMessage], trial: Trial) -> None:
         self._trial = trial
@@ -204,13 +216,14 @@ class _Commits:
         numbers = {}
         for hop in self._sent:
             is_of_new_process = fault.is_crash and hop.sender == fault.failed_service and hop.id > hit_id
-            if is_of_new_process:  # It may send the same for another reason.
+            if is_of_new_process:  # A restarted program may send the same statement for another reason.
                 continue
             number = next((number for number, each in unmatched.items() if _matches(hop, each)), None)
             if number is None:
                 continue
             numbers[hop.id] = number
-            if hop.fate in ("confirmed", "empty"):  # Otherwise, the program may try it again.
+            # Only a commit that has lasted uses its number up, because the program may try any other commit again.
+            if hop.fate in ("confirmed", "empty"):
                 del unmatched[number]
         return numbers
 
@@ -244,7 +257,8 @@ class _Commits:
 def _fault_text(hop: Hop, trial: Trial) -> str:
     if not hop.fault:
         return "fault at its answer"
-    if isinstance(trial.fault, FailoverTrial):  # Its replica may lose further messages.
+    # A failover holds only the message of its trigger. The failed replica may lose further messages.
+    if isinstance(trial.fault, FailoverTrial):
         is_held = trial.active_failure != "crash" and has_label(hop.label, trial.fault.when.message)
     else:
         is_held = isinstance(trial.fault, DelayTrial | HoldTrial | RaceTrial)
@@ -273,7 +287,10 @@ def _ranges(numbers: list[int]) -> str:
 
 
 def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> list[LoggedTrace]:
-    """Return the different traces of a finding whose trials have these names. Later ones leave out known callers."""
+    """Return the distinct stack traces of a finding, whose trials have these `names`.
+
+    Each trace leaves out the outer frames that an earlier trace has already shown.
+    """
     trials = []
     for recording in recordings:
         trials += [event.trial for event in events_of(recording, TrialEnded)]
@@ -293,7 +310,10 @@ def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> 
 
 
 def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
-    """Yield each trace with its occasion, the nearest to the fault first."""
+    """Yield each trace with words for when it was logged, the trace nearest to the fault first.
+
+    If chaosctl has provoked a trace only to find the line of a message, those words and the trace's error are empty.
+    """
     for other in others:
         if other.fault == trial.reset_for_stacks and (trace := _trace_at_fault(other)):
             yield replace(trace, error=""), ""

@@ -1,6 +1,7 @@
-"""How is such a bug usually fixed? A wrong remedy costs more than none, so a finding gets one only if its data fits it.
+"""How is such a bug usually fixed? The answer is the *remedy* of a finding.
 
-A question to the user gets none either, because it may be no bug.
+A wrong remedy is worse than no remedy, so a finding gets a remedy only if the evidence fits. A question to the user
+gets no remedy, because the behavior may be intended.
 """
 
 from typing import NamedTuple
@@ -46,14 +47,19 @@ _BY_KIND: dict[SymptomKind, str] = {
 
 
 def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
-    """Return one sentence, or ""."""
+    """Return the usual fix for a symptom as a sentence, or "" if no remedy clearly fits.
+
+    After a few special cases, we go by how the message was held, then by the kind of symptom, and last by its harm.
+    """
     if symptom.is_question:
         return ""
     crashed = warm_up.services.get(trial.fault.failed_service)
     if crashed and crashed.why_it_forgets and symptom.kind in ("harms others", "lost"):
         return _DURABLE
     if symptom.kind == "stuck" and trial.waiting.outage:
-        return ""  # A worker that has lost its connection looks like one that has abandoned a single job.
+        # The work came only after a restart. We cannot tell whether the worker had lost its connection or abandoned a
+        # single job, and the two need different fixes.
+        return ""
     if symptom.harm is DataHarm.OVERCOMPENSATED:
         return _UNDO_ONCE
     return _for_hold(symptom, trial) or _BY_KIND.get(symptom.kind) or _for_harm(symptom, trial, warm_up)
@@ -111,7 +117,8 @@ def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
         are_only_calls_doubled = all(warm_up.role_of(name) == "stub" for name in symptom.subjects)
         return _ONE_CALL if are_only_calls_doubled else _IDEMPOTENCY_KEY
 
-    # A value that is merely wrong, or a failed assertion, may as well come from a fallback or a job that ran again.
+    # A value that is merely wrong normally gets no remedy, because it may as well come from a fallback or a job that
+    # ran again. It counts as missing work only if an error has interrupted a request with several commits.
     was_interrupted = symptom.harm is DataHarm.WRONG and footprint.has_separate_commits and trial.answers[0].is_error
     if symptom.harm in (DataHarm.LOST, DataHarm.NOT_ATOMIC) or was_interrupted:
         return _for_missing_work(symptom, footprint, warm_up.request(trial.requests[0]))

@@ -7,6 +7,9 @@ Most titles have three parts:
     totals.votes rose by 2. Without a fault, it rises by 1.     `differences.py`
 
 The template for all but the first part stands beside its invariant, in `rules/invariants.py`.
+
+An *anomaly* is a violated invariant. An *ending* is a correct way to end with which the trial was compared, such as
+"Without a fault" above (`rules/endings.py`).
 """
 
 from collections.abc import Iterable
@@ -39,7 +42,10 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: SymptomKind
     title: str
     title_parts: list[str] = []
-    """The title before and after its sentence about the first of the `differences`. Empty if it has none."""
+    """The two texts before and after the title's sentence about a difference, so that `about` can replace it.
+
+    The list is empty if the title has no such sentence.
+    """
     harm: DataHarm | None = None
     """None if this is not about the request's own data."""
     details: list[str] = []
@@ -47,9 +53,9 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The tables, stubs and effects that are wrong."""
     differences: list[DifferenceLine] = []
     compared_with: str = ""
-    """The ending in `differences`, such as "Without a fault"."""
+    """The ending from which the `differences` take their expected values, such as "Without a fault"."""
     leftovers: str = ""
-    """For a question about an abort: all that it leaves."""
+    """For a question about an abort: a text that lists the rows which the abort has left."""
     names: list[str] = []
     """The tables and columns that differ, which a key of `[expect.accept]` must name."""
     choices: list[list[str]] = []
@@ -61,7 +67,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     doubt: str = ""
     """Why this may be no bug. Empty if it is proven."""
     is_question: bool = False
-    """Whether `doubt` asks the user."""
+    """Whether the user must decide. `doubt` then holds the question."""
 
     def about(self, names: list[str]) -> "Symptom":
         """Return this symptom with the differences in these tables and columns first, also in its title."""
@@ -75,6 +81,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
+    """Put a diagnosis into words: a title, further sentences, and the lines of the table of differences."""
     anomaly, trial = diagnosis.anomaly, analysis.trial
     differences = _differences(anomaly, diagnosis.deviations, analysis)
     facts = _facts(anomaly, differences, diagnosis.subjects, trial)
@@ -99,7 +106,7 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
         details.append(diagnosis.doubt)
     question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
 
-    # Only what is proven names its harm.
+    # The title begins with the harm, such as "Acknowledged work is lost", only if the symptom is proven.
     opening = title.opening
     advice = []
     if diagnosis.is_proven:
@@ -180,7 +187,7 @@ def _how_sent(trial: Trial) -> str:
 
 
 def _how_aborted(anomaly: BrokenInvariant, trial: Trial) -> str:
-    """Return the words for an abort. If a client got a success, only the rows suggest one."""
+    """Return the words for an abort. They are cautious if a client got a success, as only the rows then suggest it."""
     if all(answer.is_error or answer.is_refusal for answer in trial.answers):
         return "it gave up"
     return "one attempt looks aborted" if anomaly.ending is Ending.ONE_UNDONE else "its work looks aborted"

@@ -1,12 +1,13 @@
 """A leader gives tasks to workers, and a standby takes over when the leader fails.
 
-Many systems have this centralised design. They differ in what survives a crash of the leader. A hot standby gets every
-change at once, a cold one a copy from time to time, and without a standby there is only the leader's disk. The standby
-takes over by itself, or when an operator orders it.
+Many systems have this centralised design. They differ in what survives a crash of the leader. A *hot* standby gets
+every change at once, while a *cold* standby gets a copy of the leader's state from time to time. Without a standby,
+there is only the leader's disk. The standby takes over by itself, or when an operator orders it.
 
-Two nodes and a heartbeat cannot tell a crashed leader from an isolated one. So timeouts only decide when a standby asks
-to lead. A majority of all nodes decides whether it may: they are the arbiters, and refuse every older leader. So a task
-is never lost once a client was told of it, and it has one effect.
+A standby that misses heartbeats cannot tell whether the leader has crashed or is isolated. So a timeout only decides
+when the standby asks to lead. All nodes act as *arbiters*: a majority of them must agree to the new leader, and from
+then on they refuse every older leader. So a task is never lost once it was confirmed to a client, and it takes effect
+only once.
 
 Each design has a cost. A cold standby must start, load its copy, and ask every worker for what the copy lacks. With a
 hot standby, the leader waits for it at every change. If that standby fails, the leader stalls until a majority has

@@ -55,11 +55,14 @@ class Worker(Role[LeaderWorkersOptions]):
         }
 
     def is_over(self, epoch: int) -> bool:
-        """Return whether this worker has seen a higher epoch, and so accepts nothing from this one."""
+        """Return whether `epoch` is over, because this worker has seen a higher epoch."""
         return epoch < self.epoch
 
     async def obey(self, epoch: int, leader: str) -> None:
-        """Enter a higher epoch. Return when it is on disk: no crash may let an older leader assign tasks again."""
+        """Enter `epoch` if it is higher than this worker's epoch, and wait until the worker's epoch is on disk.
+
+        If a crash made the worker forget its epoch, an older leader could assign tasks to it again.
+        """
         if epoch > self.epoch:
             self.epoch, self.leader = epoch, leader
             for job in self.jobs.values():
@@ -87,13 +90,13 @@ class Worker(Role[LeaderWorkersOptions]):
             self.spawn(self.work)
 
     def latest_fence(self, task: int) -> Fence:
-        """Return the latest assignment of a task that this worker knows."""
+        """Return the fence of the latest assignment of this task that the worker knows, or NO_FENCE."""
         job = self.jobs.get(task)
         held = self.results.get(task)
         return max(job.fence if job else NO_FENCE, held.fence if held else NO_FENCE)
 
     async def work(self) -> None:
-        """Do one task after the other, and save each result. A later assignment of the same task replaces it."""
+        """Run one task after the other, and save each result. A task that is assigned again meanwhile runs again."""
         while self.jobs:
             task, job = next(iter(self.jobs.items()))
             self.emit(Started(epoch=job.epoch, task=task))
@@ -139,7 +142,7 @@ class Worker(Role[LeaderWorkersOptions]):
 
 @dataclass
 class Job:
-    """A task that waits here or is running. `epoch`: that of the leader that has it in its table."""
+    """A task that waits here or is running. `epoch` is the epoch of the leader that is now in charge of the task."""
 
     fence: Fence
     epoch: int

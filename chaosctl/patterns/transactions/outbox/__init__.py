@@ -12,7 +12,8 @@ earlier steps goes back the same way. So "ok" to a client means that the request
 
 D. Pritchett, "BASE: an ACID alternative" (2008), sections "A local message queue" and "Idempotence". Messages may be
 lost, late, doubled or out of order, and a node comes back from a crash with what it synced. A transfer is complete in
-the end, whatever happens. Reconciliation finds and repairs what a disk or a person has lost nevertheless.
+the end, whatever happens. Only a faulty disk or a person can still lose committed rows. To find and repair such losses,
+the nodes periodically compare their tables, which is called *reconciliation*.
 
 Start with resource_manager.py, which has the three transactions and the relay. The relay sends to the receiver
 directly, unless an experiment gives a node the role `broker` (broker.py).

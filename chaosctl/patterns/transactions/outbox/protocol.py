@@ -1,7 +1,8 @@
 """What the parts of the pattern `outbox` share: table rows, messages, events and options.
 
 A *step* is the part of a request that one node applies to its accounts. A *gid* is the global ID of the request.
-Clients' messages are in accounts.py.
+*Reconciliation* compares the messages that one node has sent with the inbox of their receiver, and repairs the
+differences (reconciler.py). Clients' messages are in accounts.py.
 """
 
 from enum import StrEnum
@@ -50,9 +51,10 @@ class DiscrepancyKind(StrEnum):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """Why a request was refused, in words and as the cause of the abort. Both are empty if it was accepted.
+    """The answer to a client's request. An empty `Answer()` means that the request was accepted.
 
-    It is saved in the table `done/`, so that a duplicate of the request gets the same answer.
+    For a refusal, `why` has the text for the client, and `cause` has the `Cause` for the metrics. The answer is saved
+    in the table `done/`, so that a duplicate of the request gets the same answer.
     """
 
     why: str = ""
@@ -93,9 +95,10 @@ class OutboxMessage(msgspec.Struct):
         return holder_of(next(iter(self.steps[0])), holders)
 
     def for_next_step(self) -> "OutboxMessage":
-        """Return the message for the next steps, with what undoes the first one too.
+        """Return the message that the receiver sends on after it has carried out the first step.
 
-        A message that is undoing steps has an empty `undo`, and so has its successor.
+        The reverse of that step is added to the front of `undo`. But if this message is itself undoing steps, `undo`
+        stays empty, so that the next receiver cannot refuse either.
         """
         undo = [negate(self.steps[0]), *self.undo] if self.undo else []
         return OutboxMessage(self.gid, self.steps[1:], undo)
@@ -123,7 +126,7 @@ class QueuedMessage(msgspec.Struct):
 
     @property
     def name(self) -> str:
-        """All messages of one order have the same delivery name, so this one includes the receiver."""
+        """The message's name at the broker. It includes the receiver, as an order's messages share a delivery name."""
         return f"{self.message.delivery_name()}/to-{self.receiver}"
 
 

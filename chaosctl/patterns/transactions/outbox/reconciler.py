@@ -7,8 +7,9 @@ looks for such losses periodically:
 - If the sender has lost a message, it takes the money again.
 - If the receiver added the money twice, or another amount, the sender tells it to correct the balance.
 
-Both tables gain a row with each message. So the sender keeps a copy of each in a `Ledger`, and compares only the rows
-that the databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
+The sender's table `sent/` and the receiver's table `inbox/` gain a row with each message, so comparing them whole would
+take ever longer. Instead, the sender keeps a copy of both tables in a `Ledger`, and compares only the rows that the
+databases report as changed or deleted. After a restart, which may have lost rows, a database reports all rows.
 
 A *receipt* is the row that a receiver puts into its inbox for a message, and a *gid* is the ID that both share. A
 *parked* message is one that the relay gave up after too many attempts. Reconciliation also sends those again, unless
@@ -198,7 +199,7 @@ class Reconciler:
                     await self.put_back(transaction, message)
 
     async def check_receipt(self, ledger: Ledger, message: OutboxMessage) -> None:
-        """Send a message again if its receipt is missing, or have the peer correct a wrong one."""
+        """Send a message again if its receipt is missing. If the receipt has wrong effects, have the peer fix them."""
         receipt = ledger.receipts.rows.get(message.gid)
         if receipt is None:
             if not self.is_in_transit(message.gid):
@@ -272,11 +273,12 @@ class Reconciler:
         return [gid for gid in suspects if gid in ledger.receipts.rows and gid not in ledger.sent.rows]
 
     async def restore_lost_message(self, gid: str, receipt: Receipt) -> None:
-        """Take the money and save a receipt's message again, unless a search with locks finds that message.
+        """Repair a message that has a receipt at its receiver, but is in no table here.
 
-        This node has then lost the transaction that withdrew the money and saved the message. The receipt contains the
-        message, and its `undo[0]` reverses that withdrawal, so the negation repeats it. This is right even if the
-        receiver refused the message, because the receiver has then sent the money back in another one.
+        First search for the message once more, with locks. If it is really missing, this node has lost the transaction
+        that withdrew the money and saved the message, and must do both again. The receipt contains the message, whose
+        `undo[0]` is the reverse of that withdrawal. So negating `undo[0]` gives the withdrawal. It must be repeated
+        even if the receiver refused the message, because the receiver has then sent the money back.
         """
         async with self.database.transaction("repair") as transaction:
             for table in MESSAGE_TABLES:

@@ -126,9 +126,9 @@ class ResourceManager(Role[OutboxOptions]):
     async def run_first_step(self, forward: Forward) -> None:
         """Carry out the first step, once; raises RpcError if the request is refused.
 
-        A refusal rolls back the transaction of `carry_out`, so `refuse` saves it in a second one. A duplicate of the
-        request may have succeeded between the two. So the client gets the saved answer, which is not always this
-        refusal.
+        A refusal rolls back the transaction of `carry_out`, so `refuse` saves the refusal in a second transaction. A
+        duplicate of the request may have succeeded between the two transactions. So the client gets whichever answer
+        was saved first. An `Answer` without a `cause` means success.
         """
         try:
             try:
@@ -170,7 +170,7 @@ class ResourceManager(Role[OutboxOptions]):
         return Answer()
 
     async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:
-        """Put a message into the outbox, in the transaction that it is about."""
+        """Put a message into the outbox, in the same transaction as the step that causes the message."""
         await transaction.put(f"outbox/{message.gid}", message)
         self.emit(MessageStored(message=message.gid), durable=True)
 
@@ -198,7 +198,7 @@ class ResourceManager(Role[OutboxOptions]):
         await self.publish(message)
 
     async def publish(self, message: OutboxMessage) -> None:
-        """Send a message once. What a real broker confirms counts as sent."""
+        """Send a message once. If a real broker confirms it at once, mark it as sent."""
         try:
             is_acknowledged = await self.hand_over(message)
         except RpcError:
@@ -210,7 +210,8 @@ class ResourceManager(Role[OutboxOptions]):
     async def hand_over(self, message: OutboxMessage) -> bool:
         """Send a message to its receiver or to a broker, and return whether it is confirmed already.
 
-        Only a real broker confirms at once, or raises RpcError. A node answers with `Delivered` or `Published`.
+        A real broker confirms during this call, or the call raises RpcError. If the message goes to another node, this
+        returns False, and the confirmation arrives later as `Delivered` or `Published`.
         """
         if brokers := self.placement["broker"]:
             await self.send(brokers[0], Publish(message=message))
@@ -252,7 +253,10 @@ class ResourceManager(Role[OutboxOptions]):
             await self.reply(push, Consumed(name=push.queued.name))
 
     async def try_to_consume(self, deliver: Deliver, sender: str = "") -> bool:
-        """Process a message once. Return True, to confirm it, only when this is on disk."""
+        """Process a message once, and return whether the result is on disk, so that the message may be confirmed.
+
+        `sender` names the original sender of a message that came through the role `broker`.
+        """
         try:
             await self.consume(deliver.message, sender or deliver.src)
         except (LockTimeout, RpcError):
@@ -262,7 +266,8 @@ class ResourceManager(Role[OutboxOptions]):
     async def consume(self, message: OutboxMessage, sender: str) -> None:
         """Write the receipt, change the accounts and save the next message in one transaction.
 
-        If the business refuses the step, save a message that undoes the earlier ones.
+        If a balance would become negative or exceed `limit`, refuse the step, and save a message that undoes the
+        earlier steps.
         """
         async with self.database.transaction("consume") as transaction:
             if await self.is_received(transaction, message):
@@ -303,7 +308,7 @@ class ResourceManager(Role[OutboxOptions]):
         await self.mark_as_sent(delivered.gid)
 
     async def on_published(self, published: Published) -> None:
-        """Mark a message as sent, because the broker now answers for it."""
+        """Mark a message as sent, because the broker is now responsible for delivering it."""
         await self.mark_as_sent(published.gid)
 
     async def mark_as_sent(self, gid: str) -> None:

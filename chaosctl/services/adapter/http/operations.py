@@ -5,8 +5,11 @@
 With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{"value": 5}` it returns 5. An operation
 that does not succeed raises Refused or Indeterminate, as `exchange.py` decides.
 
-An operation is one of a standard workload, such as this read, or the user's own, such as "order". A scenario's request
-counts as the user's own, but comes ready-made in a file (services/requests/relay.py).
+There are two kinds of operations. *Standard* operations, such as this read, belong to one of chaosctl's workloads. The
+user's *own* operations have any name, such as "order". A request from a scenario, which is a test of the user, counts
+as an own operation, but comes ready-made in a file (services/requests/relay.py).
+
+In the *preflight*, chaosctl tries the operations before any fault, to find mistakes in the experiment file.
 """
 
 from abc import ABC, abstractmethod
@@ -32,14 +35,16 @@ from chaosctl.support.text import as_sentence
 Operation = dict[str, Any]
 """The body of a client's message: its `type`, and arguments such as `key` and `value`.
 
-In the preflight it also has `preflight`: the fields of an `Expectation`, or {} if it returns no value. And it
-has `is_valid` if the service has no reason to say "no", as for a cas from the current value.
+In the preflight, the body has up to two more keys. `preflight` holds the fields of an `Expectation`, or {} if the
+operation returns no value. `is_valid` is set if the service has no reason to refuse, as for a cas from the current
+value.
 """
 
 REFUSALS = {"cas": (400, 404, 422), "transfer": (400, 422), "acquire": (), "release": (400, 403, 404, 410, 422)}
 """The standard operations that a healthy service may refuse, such as a transfer from an empty account.
 
-Each has the statuses that services commonly use for that, although they would otherwise show a wrong request.
+Each operation maps to the HTTP statuses with which services commonly refuse it. For other operations, these statuses
+mean that the request is wrong.
 """
 
 KEYS_PER_PREFIX = 10**6
@@ -73,7 +78,8 @@ class HttpOperations(ABC):
             return f"{session.describe_request(request, values)}: {session.describe(response)}"
 
         exchange = Exchange(request, values, response.status, response.body, parse_body(response.body), summarize)
-        # In the preflight no token can have expired, so the same status shows a mistake in the file.
+        # With a login, the status 401 usually means that our token has expired. In the preflight it cannot have expired
+        # yet, so there a 401 shows a mistake in the file.
         is_logged_out = (
             self.options.login and response.status == HTTPStatus.UNAUTHORIZED and "preflight" not in operation
         )
@@ -95,7 +101,10 @@ class HttpOperations(ABC):
 
 
 class StandardOperations(HttpOperations):
-    """The operations of a workload such as "key-value". Their names say which have a value or may be refused."""
+    """The operations of a workload such as "key-value".
+
+    We know from the name of such an operation whether it returns a value, and whether a healthy service may refuse it.
+    """
 
     def perform(self, session: HttpSession, operation: Operation) -> object:
         if "preflight" in operation:
@@ -103,7 +112,10 @@ class StandardOperations(HttpOperations):
         return _value_of(operation["type"], self.send(session, operation), expected=None)
 
     def _perform_in_preflight(self, session: HttpSession, operation: Operation) -> object:
-        """Also compare the value, and begin an error with the key of the file that the user must correct."""
+        """Perform an operation, and compare its value with the expected value.
+
+        If the experiment file does not fit the service, the error begins with the key that the user must correct.
+        """
         try:
             session.logged_in_values()
         except RequestMismatch as mismatch:  # Its text starts with "login:".
@@ -143,13 +155,13 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
         raise Refused(exchange.summary, ErrorCode.KEY_DOES_NOT_EXIST)
     if value is ABSENT:
         why = f'{exchange.summary} has no "{exchange.request.answer}"'
-        # Any but a read may have changed something, and we cannot tell what.
+        # An operation other than a read may have changed something, so its outcome is indeterminate.
         raise RequestMismatch(why) if operation in READ_ONLY_OPERATIONS else Indeterminate(why)
     return value
 
 
 class OwnOperations(HttpOperations):
-    """The user's own operations, and the requests of a scenario. The value of each is the ID of its effects."""
+    """The user's own operations, and the requests of a scenario. Each returns the ID that marks what it has written."""
 
     def perform(self, session: HttpSession, operation: Operation) -> str:
         if "file" in operation:
@@ -167,10 +179,13 @@ class OwnOperations(HttpOperations):
 
 
 def _relay(session: HttpSession, operation: Operation) -> str:
-    """Send the request in the operation's `file`, which exists until the client gives up, and fill `response_file`.
+    """Send a scenario's request from the operation's `file`, write the response to `response_file`, and return its ID.
 
-    `refusals` has the statuses that are a healthy "no", or is None for any 4xx. The statuses in `expected` are healthy
-    even if they usually mean an outage. We use files instead of messages, so that no cookie gets into a log.
+    We use files instead of messages, so that no cookie gets into a log. The request's file exists only until the client
+    gives up.
+
+    The operation also says which statuses are a healthy "no", and not an outage. `refusals` lists such 4xx statuses, or
+    is None to allow any 4xx. The statuses in `expected` are healthy even if they usually mean an outage.
     """
     try:
         request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)

@@ -1,6 +1,7 @@
 """Semantic checks of an administrator's steps: the `actions` of a service, and the faults `operator` and `command`.
 
-What an action may be depends on who starts the node:
+An action has one of four *forms*: an HTTP request, a command in `run`, an upgrade in `start`, or a built-in method of
+the server's class. Which forms are allowed depends on who starts the node:
 
     the service has      a request    run    start    a method of its class
     start                yes          yes    yes
@@ -23,7 +24,7 @@ from chaosctl.services.experiment.systems import PLACEHOLDER_KIND, SystemClass, 
 from chaosctl.services.experiment.validation.requests import check_placeholders, check_request
 
 NAME_SYNTAX = re.compile(r"[A-Za-z][\w-]{0,39}", re.ASCII)
-"""The name of an action becomes part of the names of faults."""
+"""The valid names of actions. They are restricted because they become part of the names of faults."""
 
 KEYS_BY_FORM = {
     "a request": (
@@ -71,9 +72,9 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     known = sorted({name for service in system.services.values() for name in service.actions})
     if scope.diagnostics.has_error_at("system"):
         return
-    of_leader: set[str] = set()
+    leader_only_actions: set[str] = set()
     for service in _targeted(system, target or "all").values():
-        of_leader.update(name for name, table in service.actions.items() if table.leader_only)
+        leader_only_actions.update(name for name, table in service.actions.items() if table.leader_only)
     if not known:
         table = path_text(system.path_of(next(iter(system.services))))
         scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
@@ -82,7 +83,7 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     elif lacking := [name for name, service in _targeted(system, target).items() if action not in service.actions]:
         problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
         scope.diagnostics.add((*path, "target"), problem)
-    elif action in of_leader and target_names(target) != ["leader"]:
+    elif action in leader_only_actions and target_names(target) != ["leader"]:
         scope.diagnostics.add((*path, "target"), f'must be "leader", because the action "{action}" has `leader_only`.')
 
 
@@ -108,16 +109,18 @@ def check_command_fault(
 
 
 def _forms(action: ActionTable) -> list[str]:
+    """Return the forms whose keys an action sets. A valid action has one, or none if it is built in."""
     has_form = {"a request": action.path_by_method(), "`run`": action.run, "`start`": action.start}
     return [form for form in has_form if has_form[form]]
 
 
 def _form_error(name: str, action: ActionTable, service: ServiceTable, server_class: SystemClass | None) -> str:
-    """Return why an action has no single form that suits its service, or ""."""
+    """Return the error if an action has several forms, or a form that its service does not allow. Else return ""."""
     forms = _forms(action)
     if len(forms) > 1:
         return f"has {' and '.join(forms)}. Make an action of each."
     if not forms:
+        # When we check a recorded run, the user's class is not loaded, so we cannot look up its built-in actions.
         return "" if service.kind == PLACEHOLDER_KIND else _built_in_error(name, server_class)
     if service.kind and forms != ["`run`"]:
         return f"cannot be {forms[0]} beside `kind`, which already describes the system. Use `run`."
@@ -128,7 +131,7 @@ def _form_error(name: str, action: ActionTable, service: ServiceTable, server_cl
 
 
 def _built_in_error(name: str, server_class: SystemClass | None) -> str:
-    """Return why an action without a form is no method of the server's class, or ""."""
+    """Return the error if the server's class has no built-in action of this name, and otherwise ""."""
     if server_class is None:
         return 'needs a request such as post = "/compact", or `run`, or `start`.'
     if not server_class.actions:
@@ -167,6 +170,8 @@ def _check_keys(
 
 def _check_ports(scope: Scope[ServiceExperiment], words: list[str], service: ServiceTable, path: KeyPath) -> None:
     """Report an address at which no program of the service listens."""
+    # Ports are derived from placeholders. Keep only the actions that start a program, because a wrong port in any other
+    # action would otherwise count as a port of the service.
     upgrades = {name: action for name, action in service.actions.items() if action.start}
     programs = service.model_copy(update={"actions": upgrades})
     ports = ports_of(programs, scope.experiment.system, system_loader(scope.catalogue))

@@ -16,7 +16,11 @@ from chaosctl.services.experiment.model import ServiceExperiment
 
 
 def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
-    """Report the first crash with which the damage is certain to reach beyond a minority."""
+    """Report the first crash after which more than a minority of a service's nodes is certain to be harmed.
+
+    Harm adds up over the run, and a node whose disk is wiped counts too. For example, with three nodes, two crashes may
+    both damage n1, but one crash of n1 and another of n2 are too much.
+    """
     experiment = scope.experiment
     crashes = {number: fault for number, fault in enumerate(experiment.faults) if isinstance(fault, Crash)}
     replicas = experiment.system.replicas()
@@ -42,7 +46,8 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
         for number, crash in crashes.items():
             if not crash.damage:
                 continue
-            # With several services, a keyword may choose a node of any of them.
+            # With several services, a target such as "random" may choose a node of any service. So a crash counts for
+            # this service only if it names one of its nodes.
             if not is_only_service and nodes_of(target_names(crash.target)).isdisjoint(nodes):
                 continue
             entries = target_entries(crash.target)
@@ -56,7 +61,10 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
 
 
 def _least_count(entries: list[TargetEntry], node_count: int) -> int:
-    """Return how many nodes a target chooses at least. A draw avoids the nodes of the entries before it."""
+    """Return how many different nodes a target is certain to choose.
+
+    An entry such as "random" or "minority" draws nodes that the earlier entries have not chosen, so these draws add up.
+    """
     draw_sizes: dict[TargetEntry, int] = {
         "majority": majority(node_count),
         "minority": node_count - majority(node_count),
@@ -64,7 +72,8 @@ def _least_count(entries: list[TargetEntry], node_count: int) -> int:
         "random": 1,
     }
     counts = [draw_sizes.get(entry, 0) for entry in entries]
-    if counts and counts[0] == 0:  # Any other entry counts only as the first, because a later one may repeat a node.
+    # Any other entry, such as "leader", may repeat a node that is already chosen. So it counts only if it comes first.
+    if counts and counts[0] == 0:
         counts[0] = 1
     return sum(counts)
 
