@@ -219,7 +219,8 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
     fastest_ns: dict[str, int] = {}
     for call in calls_of(recording):
         if call.is_answered:
-            latency_ns = call.elapsed_ns - call.last.waited  # The rows of the warm-up were moved to time 0.
+            # An answer from the warm-up is recorded at time 0, and its `waited` says how much earlier it came.
+            latency_ns = call.elapsed_ns - call.last.waited
             fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
     return fastest_ns
 

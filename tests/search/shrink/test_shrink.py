@@ -147,8 +147,11 @@ def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
 def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
     """The system fails whenever it runs for at least 1 s, and otherwise in every fourth run."""
     runs = count()
+    workloads = []
 
     def run(plan, _results):
+        assert all(plan.workload is not used for used in workloads), "a workload remembers its run, such as its locks"
+        workloads.append(plan.workload)
         is_flaky_failure = next(runs) % 4 == 0
         valid = "fail" if plan.experiment.duration >= 1 or is_flaky_failure else "pass"
         verdict = VerdictDocument(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
